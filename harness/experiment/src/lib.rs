@@ -48,17 +48,24 @@ pub use runs::judge::{Outcome, Run, format_violation, to_json};
 pub use runs::replay::restore_recorded_faults;
 pub use runs::run::{Experiment, RunFolder, RunOptions, random_seed};
 pub use series::baseline::{Baseline, BaselineAddition, KnownAnomaly};
+pub use series::common::options::{SearchGoal, SeriesOptions};
+pub use series::common::scenarios::Scenarios;
+pub use series::common::session::SearchStrategy;
+pub use series::common::summary::{
+    DistinctCrash, Doubt, Lead, ScoredSearch, SearchOutcome, StoredFinding, Unconfirmed,
+};
 pub use series::corpus;
 pub use series::executor::scratch::abandoned_temp_dirs;
 pub use series::matrix::{MatrixOptions, MatrixOutcome, ParseRunFlags, PendingMatrix, is_shard_dir, planned_run_count};
+pub use series::repeat::RepeatOptions;
+pub use series::scorecard::{ScorecardOptions, read_search};
 pub use series::search::{
-    BisectOptions, Bisection, DEFAULT_MIN_REPRODUCTION_PERCENT, DistinctCrash, Doubt, MinimalFault,
-    MutantBaselineEntry, MutantOptions, MutantSearchResults, RepeatOptions, Scenarios, ScorecardOptions, ScoredSearch,
-    SearchGoal, SearchOptions, SearchOutcome, SearchStrategy, ShrinkOptions, ShrunkMutant, ShrunkSchedule,
-    StoredFinding, TestedVersion, Varied, VersionChange, VersionResult, read_mutant_baseline, write_mutant_baseline,
+    BisectOptions, Bisection, MutantBaselineEntry, MutantOptions, MutantSearchResults, PendingSearch, SearchOptions,
+    ShrunkMutant, TestedVersion, Varied, VersionChange, VersionResult, read_mutant_baseline, write_mutant_baseline,
 };
-pub use series::search::{Lead, Unconfirmed, read_search};
+pub use series::shrink::{DEFAULT_MIN_REPRODUCTION_PERCENT, MinimalFault, ShrinkOptions, ShrunkSchedule};
 pub use series::sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};
+pub use series::test::TestOptions;
 
 pub use splitbrain_core as types;
 pub use splitbrain_core::{

@@ -1,5 +1,5 @@
 //! Flags of `splitbrain test`.
-use super::search::{SearchArgs, StrategyChoice, jobs};
+use super::search::jobs;
 use clap::{Arg, Args};
 use splitbrain_core::Nanos;
 
@@ -47,62 +47,37 @@ pub(super) fn arrange_flag(arg: Arg) -> Arg {
 pub struct TestArgs {
     /// Scenarios to run, comma separated, see `list scenarios` [default: all]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    scenario: Option<Vec<String>>,
+    pub scenario: Option<Vec<String>>,
     /// Repeat the scenarios that failed or had a hazard in the latest scorecard, and compare the results
     #[arg(long, conflicts_with = "scenario")]
-    failed: bool,
+    pub failed: bool,
     #[command(flatten)]
-    folders: super::scenarios::ScenarioFolders,
+    pub folders: super::scenarios::ScenarioFolders,
     /// Number of runs of each scenario; use 3 for a baseline
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
-    rounds: u32,
+    pub rounds: u32,
     /// Stop at the first anomaly that causes exit code 1
     #[arg(long)]
-    first: bool,
+    pub first: bool,
     /// Run all scenarios even if the system fails without a fault
     #[arg(long)]
     keep_going: bool,
     /// Start no more scenarios after this time [default: no limit]
     #[arg(long, value_name = "TIME")]
-    time: Option<Nanos>,
+    pub time: Option<Nanos>,
     /// Maximum number of runs that execute at the same time [default: depends on the processors and their load]
     #[arg(long, value_name = "N", value_parser = jobs())]
-    jobs: Option<u32>,
+    pub jobs: Option<u32>,
     #[command(flatten)]
-    ci: super::store::CiArgs,
+    pub ci: super::store::CiArgs,
     /// Also print each run with a finding, the table of all rows, and each cause in full
     #[arg(short, long)]
-    verbose: bool,
+    pub verbose: bool,
 }
 
 impl TestArgs {
     /// Who names scenarios wants their results in any case.
     pub fn ends_if_void(&self) -> bool {
         !self.keep_going && self.scenario.is_none() && !self.failed
-    }
-}
-
-impl From<TestArgs> for SearchArgs {
-    fn from(args: TestArgs) -> SearchArgs {
-        SearchArgs {
-            only_scorecard: true,
-            scenario: args.scenario,
-            failed: args.failed,
-            folders: args.folders,
-            rounds: args.rounds,
-            first: args.first.then_some(None),
-            time: args.time,
-            jobs: args.jobs,
-            ci: args.ci,
-            verbose: args.verbose,
-            runs: None,
-            no_vary: false,
-            strategy: StrategyChoice::Guided,
-            no_shrink: false,
-            shrink_time: None,
-            no_corpus: false,
-            corpus: None,
-            shard: None,
-        }
     }
 }

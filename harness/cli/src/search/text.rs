@@ -33,15 +33,24 @@ impl Style {
 
 /// Formats the scorecard, and the findings that its rows do not show.
 pub fn format_search(search: &ScoredSearch, style: &Style) -> String {
-    let leads = String::from_iter(search.leads.iter().map(format_lead));
+    let findings = format_leads_and_outcome(search, style);
+    with_scorecard(search, style, &findings)
+}
+
+fn format_leads_and_outcome(search: &ScoredSearch, style: &Style) -> String {
+    let leads: String = search.leads.iter().map(format_lead).collect();
+    let rows = search.scorecard.iter().flat_map(|card| &card.rows);
+    let in_rows: Vec<_> = rows.filter_map(|row| row.run.as_ref()).collect();
+    leads + &format_outcome(&search.outcome, &search.unconfirmed, &search.title, style, &in_rows)
+}
+
+/// Returns the scorecard, if there is one, followed by `rest`.
+fn with_scorecard(search: &ScoredSearch, style: &Style, rest: &str) -> String {
     let Some(card) = &search.scorecard else {
-        return leads + &format_outcome(&search.outcome, &search.unconfirmed, &search.title, style, &[]);
+        return rest.to_string();
     };
-    let in_rows = Vec::from_iter(card.rows.iter().filter_map(|row| row.run.as_ref()));
     let failure = search.outcome.first_failure.as_ref().map(|(why, _)| why.as_str());
-    format_scorecard(card, failure, &style.store, style.is_verbose)
-        + &leads
-        + &format_outcome(&search.outcome, &search.unconfirmed, &search.title, style, &in_rows)
+    format_scorecard(card, failure, &style.store, style.is_verbose) + rest
 }
 
 fn format_lead(Lead { text, runs, run, .. }: &Lead) -> String {
@@ -55,10 +64,16 @@ fn format_lead(Lead { text, runs, run, .. }: &Lead) -> String {
 
 /// Formats the result of `test` without its last line. Only `-v` adds the runs, and their kinds of anomaly.
 pub fn format_test(search: &ScoredSearch, card: &Scorecard, style: &Style) -> String {
-    if style.is_verbose {
-        return format_search(search, style);
-    }
-    let failure = search.outcome.first_failure.as_ref().map(|(why, _)| why.as_str());
+    let rest = if style.is_verbose {
+        format_leads_and_outcome(search, style)
+    } else {
+        format_other_findings(search, card) + &format_failure(&search.outcome)
+    };
+    with_scorecard(search, style, &rest)
+}
+
+/// Formats the findings that only runs of several rows have shown.
+fn format_other_findings(search: &ScoredSearch, card: &Scorecard) -> String {
     let others = card.other_failures.iter().chain(&card.other_unconfirmed);
     let others = others.map(|it| {
         let found = search
@@ -75,7 +90,7 @@ pub fn format_test(search: &ScoredSearch, card: &Scorecard, style: &Style) -> St
         let text = format!("in a run of several rows: {}", show_hidden_chars(it));
         wrap(&text, terminal_width()) + "\n" + &report.unwrap_or_default()
     });
-    format_scorecard(card, failure, &style.store, false) + &String::from_iter(others) + &format_failure(&search.outcome)
+    others.collect()
 }
 
 fn format_failure(outcome: &SearchOutcome) -> String {

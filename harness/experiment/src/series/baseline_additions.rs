@@ -69,7 +69,7 @@ impl Harness {
     /// Returns the entries for a stored run or search, with the title of each anomaly. A search gives its rows, and the
     /// anomalies that no row has.
     fn entries_of(&self, path: &Path) -> Result<Entries, Error> {
-        if let Some(search) = crate::series::search::read_search(path)? {
+        if let Some(search) = crate::series::scorecard::read_search(path)? {
             let (outcome, rows) = (&search.outcome, search.scorecard.iter().flat_map(|card| &card.rows));
             let in_rows = BTreeSet::from_iter(rows.flat_map(|row| &row.anomalies));
             let groups = outcome.findings.iter().map(|finding| &finding.group);

@@ -6,12 +6,11 @@ use splitbrain_elections::{STEPS, WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
 
 /// Returns the remarks about caught requests, missing takeovers and ticks, and the ways in which programs have ended.
 pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -> Vec<String> {
-    let model = header.plan.clone();
     let figures = verdicts.iter().flat_map(|verdict| &verdict.measurements);
     let of_figures = figures.filter_map(|figure| match figure.name.as_str() {
         WITHOUT_TAKEOVER => Some("nobody took over".to_string()),
         WITHOUT_MAJORITY => Some("nobody took over, and no standby had a majority".to_string()),
-        "missed ticks" if figure.value > 0.0 && !model.shape().has_schedule() => {
+        "missed ticks" if figure.value > 0.0 && !header.plan.shape().has_schedule() => {
             Some(format!("missed ticks: {}", figure.value))
         }
         _ => None,
@@ -23,7 +22,7 @@ pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -
     (of_writes.map(|it| it.summary.clone()).chain(of_figures))
         .chain(forced)
         .chain(have_all_crashed(header, verdicts).then(|| "each replica exited, and needed a restart".into()))
-        .chain(may_miss_job(&model).then(|| "the job may have ended before the fault: add finished".into()))
+        .chain(may_miss_job(&header.plan).then(|| "the job may have ended before the fault: add finished".into()))
         .collect()
 }
 

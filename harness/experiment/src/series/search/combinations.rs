@@ -1,10 +1,12 @@
 //! Crosses each shape of system with each command and each environment, as far as this needs no hosts.
-use super::conclusion::Conclusion;
 use super::exploring::Exploring;
-use super::preparation::Series;
-use super::{Scenarios, ScorecardOptions, SearchOptions, SearchOutcome};
+use crate::series::common::preparation::Series;
+use crate::series::scorecard::Depth;
+use crate::series::scorecard::conclusion::Conclusion;
+use crate::series::scorecard::scoring::Scoring;
 use crate::{FailOn, Harness, RunOptions, TerminalOptions, plan_file};
-use splitbrain_core::{Header, History, Plan};
+use crate::{Scenarios, ScorecardOptions, SearchOptions, SearchOutcome};
+use splitbrain_core::{History, Plan};
 
 /// Each shape with its keys of `[deploy]`, and a scenario that it must have.
 const SHAPES: [(&str, &str); 7] = [
@@ -34,22 +36,24 @@ const PROJECT: &str = "compose = { file = 'missing.yaml', candidates = 'app', co
 /// The keys of each environment, at the top of a plan and in `[deploy]`.
 const ENVIRONMENTS: [(&str, &str); 3] = [("", COMMANDS), ("environment = 'docker'", COMMANDS), (PROJECT, "")];
 
-/// Prepares the runs of `search` as in the nightly script, or with `--only-scorecard`, and stores its result.
-fn search(harness: &Harness, written: &Plan, is_alone: bool, scenario: &str) -> Result<(), crate::Error> {
+/// Prepares the runs of `search` as in the nightly script, and stores the result of a scorecard of this depth.
+fn search(harness: &Harness, written: &Plan, depth: Depth, scenario: &str) -> Result<(), crate::Error> {
     let options = SearchOptions::default();
     let wanted = ScorecardOptions {
         selected: Some(vec!["all".into()]),
-        is_alone,
         ..ScorecardOptions::default()
     };
-    let mut series = Series::prepare(harness, written, &options, &wanted)?;
+    wanted.check(written)?;
+    let mut series = Series::prepare(harness, written, options.series())?;
     let hosts = series.hosts(true)?;
-    let mut exploring = Exploring::new(&series, &hosts, &wanted)?;
+    let mut exploring = Exploring::new(&series, &hosts, &options, &wanted)?;
     for _ in 0..5 {
         let (proposed, _) = exploring.proposals.next(&mut series.search, &hosts.timetable)?;
-        harness.registry.resolve(proposed.clone())?;
+        harness.registry.resolve(proposed)?;
     }
-    let (outcome, card) = (SearchOutcome::new(&series.plan), exploring.scoring.map(|it| it.card));
+    assert!(exploring.scoring.is_some());
+    let outcome = SearchOutcome::new(&series.plan);
+    let card = Some(Scoring::new(&series, &hosts, &wanted, depth)?.card);
     let result = Conclusion::new(&series, &wanted, outcome, card, Vec::new()).finish(&series);
     assert_eq!(result.outcome.save_error, None);
     let card = result.scorecard.expect("the search has a scorecard");
@@ -75,8 +79,8 @@ fn use_in_each_command(text: &str, scenario: &str) -> Result<(), crate::Error> {
     let store = tempfile::tempdir().unwrap();
     let (harness, plan) = (Harness::new(store.path()), plan_file::plan_from_text(text)?);
     harness.prepare(&plan, RunOptions::default())?;
-    search(&harness, &plan, true, scenario)?;
-    search(&harness, &plan, false, scenario)?;
+    search(&harness, &plan, Depth::Quick, scenario)?;
+    search(&harness, &plan, Depth::Deep, scenario)?;
     for name in ["no-fault", scenario] {
         let row = harness.scenario_plan(&plan, &Scenarios::default(), name)?;
         // `--repeat` and `shrink` start from the plan that the run of a row has stored.
@@ -86,7 +90,7 @@ fn use_in_each_command(text: &str, scenario: &str) -> Result<(), crate::Error> {
             .resolve(harness.prepare_series(&stored, false)?)?
             .header;
         let history = History {
-            header: Header::clone(&header),
+            header,
             events: Vec::new(),
             partial_line_bytes: 0,
         };

@@ -1,10 +1,11 @@
 //! Plans the runs that follow the scorecard: episodes from the product of faults, and varied and combined scenarios.
-use super::scenarios::Setting;
-use super::scorecard::Permission;
-use super::timetable::Timetable;
 use crate::harness::registry::Registry;
 use crate::runs::resolved_plan::header_and_nemesis;
+use crate::series::common::pool::Selections;
+use crate::series::common::scenarios::Setting;
+use crate::series::common::timetable::Timetable;
 use crate::series::executor::FinishedRun;
+use crate::series::scorecard::Permission;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use splitbrain_core::plan::Subject;
@@ -22,9 +23,6 @@ const HIGH_LOAD: f64 = 10.0;
 const MAX_RATE: f64 = 10_000.0;
 /// Number of draws after which a run takes the episodes that it has.
 const MAX_DRAWS: usize = 200;
-
-/// The selections of the product in a run, by the number of their episode.
-pub type Selections = Vec<(u32, Selection)>;
 
 /// The cluster and the time of the next run.
 pub struct Slot<'a> {
@@ -126,9 +124,8 @@ impl Exploration {
             let mut script = plan.script.clone();
             let number = append(&mut script, parts, &mut self.rng);
             let longer = setting.with_script(script);
-            let model = slot.plan.with(|plan| plan.clone_from(&longer));
             // A smaller cluster may lack the hosts of a fault.
-            if longer.script.len() == plan.script.len() || header_and_nemesis(&model, slot.system).is_err() {
+            if longer.script.len() == plan.script.len() || header_and_nemesis(&longer, slot.system).is_err() {
                 selection.into_iter().for_each(|it| self.product.note(it, Some(0)));
                 continue;
             }

@@ -1,13 +1,14 @@
 //! Supplies the runs of a search on real hosts: those of its scorecard, and then its own proposals.
 use super::exploration::Exploration;
-use super::pool::{Hosts, Job, LOAD_INTERVAL, Output, Pool, Purpose, Supplier, is_basic};
-use super::preparation::Series;
+use super::options::SearchOptions;
 use super::proposals::Proposals;
-use super::scorecard::{Permission, ScorecardOptions};
-use super::scoring::Scoring;
 use super::space::Varied;
 use crate::error::Error;
+use crate::series::common::pool::{Hosts, Job, LOAD_INTERVAL, Output, Pool, Purpose, Supplier, is_basic};
+use crate::series::common::preparation::Series;
 use crate::series::executor::RunExecutor;
+use crate::series::scorecard::scoring::Scoring;
+use crate::series::scorecard::{Depth, Permission, ScorecardOptions};
 use splitbrain_core::{Nanos, Plan};
 use std::time::Duration;
 
@@ -17,10 +18,13 @@ pub struct Exploring<'a> {
 }
 
 impl<'a> Exploring<'a> {
-    pub fn new(series: &Series<'a>, hosts: &Hosts, wanted: &'a ScorecardOptions) -> Result<Exploring<'a>, Error> {
-        let Series {
-            written, plan, options, ..
-        } = series;
+    pub fn new(
+        series: &Series<'a>,
+        hosts: &Hosts,
+        options: &SearchOptions,
+        wanted: &'a ScorecardOptions,
+    ) -> Result<Exploring<'a>, Error> {
+        let Series { written, plan, .. } = series;
         let (harness, mut varied) = (series.runs.harness, options.varies.clone());
         varied.retain(|property| match property {
             Varied::Faults => {
@@ -30,7 +34,8 @@ impl<'a> Exploring<'a> {
             Varied::Workload => written.check_standbys != Some(true),
             _ => true,
         });
-        let (scoring, permission) = (Scoring::new(series, hosts, wanted)?, Permission::of(written));
+        let scoring = Scoring::new(series, hosts, wanted, Depth::Deep)?;
+        let permission = Permission::of(written);
         let varies_rate = varied.contains(&Varied::Rate) && plan.rate == Plan::new("", plan.environment).rate;
         let cases = scoring.card.cases().cloned().collect();
         let exploration = Exploration::new(&harness.registry, &hosts.setting, &permission, cases, varies_rate);

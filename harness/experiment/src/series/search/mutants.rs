@@ -4,11 +4,11 @@
 //! an anomaly. The guided search and random fault injection use the same kinds of fault. Clock faults are omitted,
 //! because many promises do not hold with skewed clocks.
 use super::baseline::MutantSearchResults;
-use super::session::{Budget, Recorded, SearchStrategy, start_search};
-use super::shrink::shrink_without_saving;
 use crate::error::Error;
 use crate::harness::Harness;
+use crate::series::common::session::{Budget, Recorded, SearchStrategy, new_search};
 use crate::series::executor::RunExecutor;
+use crate::series::shrink::shrink_without_saving;
 use serde::Serialize;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, FaultKind, Plan, Severity, seed};
@@ -69,7 +69,7 @@ impl Harness {
         let (began, mut counts, mut first) = (Instant::now(), Vec::new(), None);
         for repeat in 0..options.repeats {
             plan.seed = Some(seed::derive_seed(options.seed, &format!("repeat {repeat}")));
-            let mut search = start_search(&self.registry, &plan, options.strategy)?;
+            let mut search = new_search(&self.registry, &plan, options.strategy)?;
             budget.run_until_exhausted(&mut search, runs, &mut |search, _, plan, finished| {
                 let observation = finished.run.observation;
                 let new = search.record_observation(plan, &observation);

@@ -1,14 +1,15 @@
 //! Creates the plan of each run of a search on real hosts.
-use super::exploration::{Exploration, Selections, Slot};
-use super::session::SearchStrategy;
+use super::exploration::{Exploration, Slot};
 use super::space::{Space, Varied};
-use super::timetable::Timetable;
 use crate::error::Error;
 use crate::harness::Harness;
 use crate::harness::progress::Progress;
 use crate::runs::event_loop::create_history_header;
+use crate::series::common::pool::Selections;
+use crate::series::common::session::SearchStrategy;
+use crate::series::common::timetable::Timetable;
 use crate::series::executor::admission::{CpuDemand, cpu_demand};
-use splitbrain_core::{FaultKind, Header, Nanos, Plan};
+use splitbrain_core::{FaultKind, Nanos, Plan};
 use splitbrain_frame::System;
 use splitbrain_search::{Cluster, Search, WRITERS, is_saturated};
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,7 +111,7 @@ impl<'a> Proposals<'a> {
         if self.varies_writers && is_saturated(&plan) && *self.saturated.get_or_insert(seed) != seed {
             drop(plan.options.remove(WRITERS));
         }
-        let mut header = Header::clone(&create_history_header(&plan, seed, system));
+        let mut header = create_history_header(&plan, seed, system);
         let mut duration = plan.time_limit;
         if self.chooses_time_limit {
             duration = DURATION.max(header.failure_timeout() * DURATION_IN_TIMEOUTS);
@@ -192,9 +193,9 @@ impl<'a> Proposals<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::series::search::scenarios::Setting;
-    use crate::series::search::scorecard::Permission;
-    use crate::series::search::session::{prepare_plan, start_search};
+    use crate::series::common::scenarios::Setting;
+    use crate::series::common::session::{new_search, prepare_plan};
+    use crate::series::scorecard::Permission;
     use splitbrain_core::Environment;
 
     /// Returns proposals whose runs all consist of patterns, and a timetable without a deadline.
@@ -217,7 +218,7 @@ mod tests {
         let harness = Harness::new("unused");
         let mut plan = prepare_plan(&harness.registry, plan, true).unwrap();
         plan.seed = Some(1);
-        let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
+        let mut search = new_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
         let (mut proposals, timetable) = of_patterns(&harness, &plan, varied);
         let refusal = Error::usage_error("the kernel is too old");
         assert!(!proposals.avoid(&plan, &refusal), "the plan itself is not varied");
@@ -293,7 +294,7 @@ mod tests {
         let harness = Harness::new("unused");
         let mut plan = prepare_plan(&harness.registry, &Plan::new("etcd", Environment::Local), true).unwrap();
         plan.seed = Some(1);
-        let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
+        let mut search = new_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
         let (mut proposals, timetable) = of_patterns(&harness, &plan, &Varied::ALL);
         for _ in 0..2 {
             let mut plans = Vec::from_iter((0..20).map(|_| proposals.next(&mut search, &timetable).unwrap().0));
@@ -321,7 +322,7 @@ mod tests {
         let harness = Harness::new("unused");
         let mut plan = prepare_plan(&harness.registry, &Plan::new("raft", Environment::Local), true).unwrap();
         plan.seed = Some(1);
-        let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
+        let mut search = new_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
         let (mut proposals, timetable) = of_patterns(&harness, &plan, &Varied::ALL);
         let kinds = [FaultKind::Point, FaultKind::Cpu, FaultKind::Pause];
         for run in 0..MAX_IDLE_RUNS + 1 {

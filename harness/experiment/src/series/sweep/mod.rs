@@ -27,7 +27,7 @@ use crate::plan_file;
 use crate::plans::fault_inputs;
 use crate::runs::event_loop::create_history_header;
 use crate::runs::run;
-use crate::series::search::prepare_plan;
+use crate::series::common::session::prepare_plan;
 use scenario::Scenario;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{HostRole, Nanos, Plan, deploy};

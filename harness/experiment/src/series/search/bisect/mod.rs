@@ -11,16 +11,16 @@
 mod order;
 mod version_list;
 
-use super::files::save_json;
-use super::session::prepare_plan;
-use super::shrink::DEFAULT_MIN_REPRODUCTION_PERCENT;
 use crate::error::{Error, ErrorKind};
 use crate::exit_code::{self, FailOn};
 use crate::harness::Harness;
 use crate::harness::progress::Progress;
 use crate::plan_file;
 use crate::runs::run;
+use crate::series::common::files::save_json;
+use crate::series::common::session::prepare_plan;
 use crate::series::executor::{FinishedRun, FreshRuns, RunExecutor, Tally};
+use crate::series::shrink::DEFAULT_MIN_REPRODUCTION_PERCENT;
 use order::Edge;
 pub use order::VersionResult;
 use serde::{Deserialize, Serialize};

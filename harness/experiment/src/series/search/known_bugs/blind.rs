@@ -6,8 +6,9 @@ use super::plans::blind_plan;
 use crate::error::{Error, ErrorKind};
 use crate::harness::Harness;
 use crate::runs::run;
-use crate::series::search::session::Sought;
-use crate::series::search::{ScorecardOptions, SearchOptions, stages};
+use crate::series::common::session::Sought;
+use crate::series::scorecard::ScorecardOptions;
+use crate::series::search::{SearchOptions, stages};
 use serde::Serialize;
 use splitbrain_core::{Nanos, Plan, Severity};
 use splitbrain_search::FindingKind;
@@ -114,7 +115,10 @@ impl Harness {
             kinds: &kinds,
             is_found: &is_found,
         };
-        let outcome = stages::search(self, &plan, &search, &ScorecardOptions::default(), Some(sought))?.outcome;
+        let card = ScorecardOptions::default();
+        let outcome = stages::explore(self, &plan, &search, &card, Some(sought))?
+            .finish()
+            .outcome;
         if self.cancellation.was_interrupted() {
             return Err(Error::interrupted());
         }

@@ -8,28 +8,30 @@
 //!
 //! If an old leader never logs its step-down, a run cannot tell a split brain from a wrong pattern. Such a scenario is
 //! repeated after a *prologue*: another scenario in which the pattern has matched.
+pub mod conclusion;
 mod files;
+mod options;
 mod permission;
 mod protocols;
 mod rows;
+pub mod scoring;
 mod sharing;
 mod steps;
 #[cfg(test)]
 mod tests;
 
-pub use files::{read_search, save_latest};
+pub use files::read_search;
+pub use options::{Depth, ScorecardOptions};
 pub use permission::Permission;
-pub use sharing::{Member, split};
 
-use super::repeats::{RowAction, RowFact, RowState, Standing};
-use super::scenarios::{Scenarios, Setting};
-use super::summary::{ScoredSearch, Unconfirmed};
 use crate::error::Error;
 use crate::harness::registry::Registry;
-use crate::harness::shard::Shard;
 use crate::plan_file::shell_quote;
-use crate::series::baseline::Baseline;
+use crate::series::common::repeats::{RowAction, RowFact, RowState, Standing};
+use crate::series::common::scenarios::Setting;
+use crate::series::common::summary::Unconfirmed;
 use crate::series::executor::FinishedRun;
+use options::Scope;
 use rows::{Attempt, Charges};
 use sharing::Family;
 use splitbrain_core::secrets::PlanSecrets;
@@ -46,46 +48,6 @@ use steps::{Steps, TEACHERS};
 
 /// Number of rows at the start whose findings are reported before their runs end. This costs processor time.
 const FIRST_ROWS: usize = 4;
-
-/// Settings of [`crate::Harness::search_with_scorecard`] that [`crate::SearchOptions`] lacks.
-#[non_exhaustive]
-pub struct ScorecardOptions {
-    /// Known scenarios. The default is the built-in ones.
-    pub scenarios: Scenarios,
-    /// Names of the scenarios to run, or `all`. They run whatever faults and script the plan has. With `None`, each
-    /// scenario runs whose faults the plan allows.
-    pub selected: Option<Vec<String>>,
-    /// Number of runs of each scenario. The default is 1, and 0 omits the scorecard.
-    pub rounds: u32,
-    /// Whether the search ends after the scorecard.
-    pub is_alone: bool,
-    /// Whether the search ends if the run without faults would hide the results of the other rows.
-    pub ends_if_void: bool,
-    /// Known anomalies and times.
-    pub baseline: Baseline,
-    /// Time for all shrinking. On real hosts, the default is half of the time of the search.
-    pub shrink_time: Option<Nanos>,
-    /// Command that runs the plan, to which each row adds its scenario and its seed.
-    pub command: String,
-    /// Receives the result of a search on real hosts before its findings are shrunk.
-    pub before_shrinking: Box<dyn Fn(&ScoredSearch) + Send + Sync>,
-}
-
-impl Default for ScorecardOptions {
-    fn default() -> ScorecardOptions {
-        ScorecardOptions {
-            scenarios: Scenarios::default(),
-            selected: None,
-            rounds: 1,
-            is_alone: false,
-            ends_if_void: false,
-            baseline: Baseline::default(),
-            shrink_time: None,
-            command: "splitbrain run PLAN".into(),
-            before_shrinking: Box::new(|_| {}),
-        }
-    }
-}
 
 struct Entry {
     /// The row with its figures, but without its result.
@@ -139,6 +101,8 @@ pub struct Card<'a> {
     is_fast: bool,
     /// Whether a time limit can end the scorecard.
     pub has_deadline: bool,
+    /// Whether the scorecard ends if the run without faults would hide the results of the other rows.
+    pub ends_if_void: bool,
     /// Number of rows that share a cluster.
     group_size: usize,
     /// Shortest real time that a cluster in `local` has needed before its faults.
@@ -158,7 +122,7 @@ impl<'a> Card<'a> {
         setting: &Setting,
         permission: &Permission,
         options: &'a ScorecardOptions,
-        shard: Shard,
+        Scope { shard, depth }: Scope,
         fails_from: Severity,
         is_fast: bool,
     ) -> Result<Card<'a>, Error> {
@@ -171,9 +135,9 @@ impl<'a> Card<'a> {
                 .flatten()
                 .any(|name| name.split('/').next() == Some(scenario))
         };
-        let has_time = !options.is_alone;
+        let is_deep = depth == Depth::Deep;
         let is_wanted =
-            |it: &&Scenario| (!it.is_foreign(&setting.stage) && (!it.deep || has_time)) || is_named(&it.name);
+            |it: &&Scenario| (!it.is_foreign(&setting.stage) && (!it.deep || is_deep)) || is_named(&it.name);
         for scenario in options.scenarios.0.iter().filter(is_wanted) {
             let entry = |name: &str, case: Option<Case>, why: String| Entry {
                 is_optional: scenario.deep && !is_named(&scenario.name),
@@ -195,11 +159,8 @@ impl<'a> Card<'a> {
                 } else if case.lacks_http(&setting.stage) && !is_chosen {
                     return inapplicable(&case.name, "needs a lock server with HTTP".into());
                 }
-                let plan = match setting
-                    .plan_of(&[&case], 0)
-                    .and_then(|plan| registry.resolve(plan.clone()).map(|_| plan))
-                {
-                    Ok(plan) => plan,
+                let plan = match setting.plan_of(&[&case], 0).and_then(|plan| registry.resolve(plan)) {
+                    Ok(resolved) => resolved.plan,
                     Err(error) => return inapplicable(&case.name, error.message().to_string()),
                 };
                 match plan.script.iter().find_map(|fault| permission.objection(fault)) {
@@ -215,9 +176,9 @@ impl<'a> Card<'a> {
                     let named = names.into_iter().flatten().filter_map(|name| Trial::parse(name));
                     let named = named.map(|trial| Entry::of_trial(trial, setting, &permission));
                     entries.extend(Result::<Vec<_>, _>::from_iter(named).map_err(Error::usage_error)?);
-                    let is_alone = names.is_some_and(|names| names.iter().any(|name| name == STEPS));
-                    let budget = scenario.trials.filter(|_| !is_alone && !has_time);
-                    let is_wanted = (is_alone || names.is_none()) && shard.contains(0);
+                    let is_selected = names.is_some_and(|names| names.iter().any(|name| name == STEPS));
+                    let budget = scenario.trials.filter(|_| !is_selected && !is_deep);
+                    let is_wanted = (is_selected || names.is_none()) && shard.contains(0);
                     steps = is_wanted.then(|| Steps::new(&scenario.incident, budget, permission.clone()));
                 }
                 Ok(cases) => entries.extend(cases.into_iter().map(check)),
@@ -256,6 +217,7 @@ impl<'a> Card<'a> {
             names: BTreeMap::new(),
             is_fast,
             has_deadline: false,
+            ends_if_void: false,
             group_size: 1,
             local_start: None,
             causes: BTreeSet::new(),
@@ -340,14 +302,14 @@ impl<'a> Card<'a> {
     /// Returns `true` while the run without faults can still end the scorecard.
     pub fn may_become_void(&self) -> bool {
         let is_open = |it: &Entry| it.row.is_calm && it.case.is_some() && it.row.runs == 0;
-        self.options.ends_if_void && self.options.baseline.is_empty() && self.entries.iter().any(is_open)
+        self.ends_if_void && self.options.baseline.is_empty() && self.entries.iter().any(is_open)
     }
 
     /// Ends the scorecard if the system fails without a fault, because the other rows would then be unknown. Returns
     /// whether it has ended.
     pub fn end_if_void(&mut self) -> bool {
         let calm = self.entries.iter().position(|it| it.row.is_calm && it.row.runs > 0);
-        let calm = calm.filter(|_| self.options.ends_if_void && self.options.baseline.is_empty());
+        let calm = calm.filter(|_| self.ends_if_void && self.options.baseline.is_empty());
         match calm.and_then(|index| rows::decisive(&self.entries[index].attempts, self.charges(index))) {
             Some((_, Standing::Violation)) => self.end_early("fix no-fault first, or add --keep-going"),
             Some((_, Standing::Leaderless)) => self.end_early("no-fault has no verdict; --keep-going runs them"),

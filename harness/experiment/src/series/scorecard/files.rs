@@ -1,6 +1,7 @@
 //! Writes the files of the latest scorecard, under names that a pipeline can rely on.
 use crate::error::Error;
-use crate::series::search::{ScoredSearch, save_json};
+use crate::series::common::files::save_json;
+use crate::series::common::summary::ScoredSearch;
 use splitbrain_report::scorecard::render_html;
 use splitbrain_runner::run_store::{RunDir, SEARCHES_FOLDER};
 use std::path::Path;

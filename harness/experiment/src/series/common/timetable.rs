@@ -176,7 +176,7 @@ impl Timetable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::series::search::scenarios::Setting;
+    use crate::series::common::scenarios::Setting;
     use crate::{Registry, plan_file};
 
     #[test]
@@ -184,8 +184,7 @@ mod tests {
         let text = "system = 'raft'\ntime-limit = '9h'\nscript = [{ episode = 1, fault = 'kill', lasting = '20m' },
             { episode = 2, fault = 'kill', lasting = '50m' }]";
         let mut plan = plan_file::plan_from_text(text).unwrap();
-        let model = plan.clone();
-        let stage = Setting::new(&model, &*Registry::new().system_of(&plan).unwrap()).stage;
+        let stage = Setting::new(&plan, &*Registry::new().system_of(&plan).unwrap()).stage;
         let deadline = Instant::now() + Duration::from_secs(3600);
         let mut timetable = Timetable::new(Some(deadline), &plan, &stage, 1);
         let faults = timetable.faults_phase(&plan);

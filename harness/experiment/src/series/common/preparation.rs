@@ -1,13 +1,13 @@
 //! What `test` and `search` prepare before their first run.
 use super::acceleration::Accelerator;
+use super::execution::execute_runs;
 use super::files::CorpusFiles;
 use super::findings::Explored;
+use super::options::{SearchGoal, SeriesOptions};
 use super::pool::{Hosts, Supplier};
 use super::scenarios::Setting;
-use super::scorecard::ScorecardOptions;
-use super::session::{Budget, SearchStrategy, Sought, start_search};
+use super::session::{Budget, SearchStrategy, Sought, new_search};
 use super::timetable::Timetable;
-use super::{SearchGoal, SearchOptions, explore};
 use crate::error::Error;
 use crate::harness::Harness;
 use crate::harness::progress::Progress;
@@ -15,7 +15,7 @@ use crate::harness::shard::Shard;
 use crate::runs::run;
 use crate::series::executor::RunExecutor;
 use splitbrain_core::speed::Speed;
-use splitbrain_core::{Environment, Nanos, Plan, seed};
+use splitbrain_core::{Nanos, Plan, seed};
 use splitbrain_runner::run_store;
 use splitbrain_search::Search;
 use std::time::{Instant, SystemTime};
@@ -25,33 +25,26 @@ pub struct Series<'a> {
     pub written: Plan,
     /// The plan with those of the series, and with its seed.
     pub plan: Plan,
-    pub options: &'a SearchOptions,
+    pub options: SeriesOptions,
     pub runs: RunExecutor<'a>,
     pub search: Search,
-    /// Time for the runs. The preparation counts, because it can include the start of a compose project.
-    pub time: Option<Nanos>,
     /// The start, as the name of the stored result has it.
     pub timestamp: String,
+    /// The preparation counts for the time of the runs, because it can include the start of a compose project.
     began: Instant,
     corpus: Option<CorpusFiles>,
 }
 
 impl<'a> Series<'a> {
-    pub fn prepare(
-        harness: &'a Harness,
-        written: &Plan,
-        options: &'a SearchOptions,
-        card: &ScorecardOptions,
-    ) -> Result<Series<'a>, Error> {
+    pub fn prepare(harness: &'a Harness, written: &Plan, options: SeriesOptions) -> Result<Series<'a>, Error> {
         let (began, timestamp) = (Instant::now(), run_store::format_timestamp(SystemTime::now()));
-        let (written, plan) = complete(harness, written, options, card)?;
-        let mut search = start_search(&harness.registry, &plan, options.strategy)?;
+        let (written, plan) = complete(harness, written, &options)?;
+        let mut search = new_search(&harness.registry, &plan, options.strategy)?;
         let folder = (options.corpus.clone()).filter(|_| options.strategy == SearchStrategy::Guided);
         let corpus = folder.map(|folder| CorpusFiles::new(folder, &plan, options.shard));
         (corpus.iter()).try_for_each(|files| files.read_into(&mut search.corpus))?;
         Ok(Series {
             runs: RunExecutor::new(harness, &plan, options.jobs, &options.fail_on)?,
-            time: options.time,
             written,
             plan,
             options,
@@ -69,7 +62,7 @@ impl<'a> Series<'a> {
         let (timeout, fails_from) = (setting.header.failure_timeout(), self.options.fail_on.min_severity());
         let mut accelerator = Accelerator::new(harness, &self.written, plan, timeout, fails_from);
         accelerator.proves_each_kind = proves_each_kind;
-        let deadline = self.time.and_then(|time| self.began.checked_add(time.into()));
+        let deadline = self.options.time.and_then(|time| self.began.checked_add(time.into()));
         Ok(Hosts {
             timetable: Timetable::new(deadline, plan, &setting.stage, self.runs.jobs).at_speed(accelerator.pacing),
             accelerator: accelerator.into(),
@@ -81,7 +74,7 @@ impl<'a> Series<'a> {
     /// Reports when the runs end, and how long the shrinking takes after them.
     pub fn announce_end(&self, hosts: &Hosts, shrinking: Option<Nanos>) {
         self.runs.harness.report(Progress::Timed {
-            time: self.time,
+            time: self.options.time,
             episode: hosts.timetable.episode,
             shrinking,
         });
@@ -93,14 +86,14 @@ impl<'a> Series<'a> {
         on_hosts: Option<(&mut Hosts, &mut dyn Supplier)>,
         sought: Option<Sought>,
     ) -> Result<Explored, Error> {
-        let options = self.options;
+        let options = &self.options;
         let budget = Budget {
             runs: (options.shard.unwrap_or(Shard::WHOLE)).assigned_run_count(options.runs.unwrap_or(u64::MAX)),
-            time: self.time,
+            time: self.options.time,
             stops_at: &|kind| options.is_goal(kind),
             sought,
         };
-        explore(
+        execute_runs(
             &self.plan,
             &mut self.search,
             &budget,
@@ -112,36 +105,29 @@ impl<'a> Series<'a> {
 }
 
 /// Checks the settings, and returns [`Series::written`] and [`Series::plan`].
-fn complete(
-    harness: &Harness,
-    written: &Plan,
-    options: &SearchOptions,
-    card: &ScorecardOptions,
-) -> Result<(Plan, Plan), Error> {
-    let asks_for_scenarios = card.is_alone || card.selected.is_some();
+fn complete(harness: &Harness, written: &Plan, options: &SeriesOptions) -> Result<(Plan, Plan), Error> {
     let shard = options.shard.unwrap_or(Shard::WHOLE);
-    let problem = if written.has_episodes() {
-        "a search cannot add faults to a script with episodes: remove the script, or use `run --repeat`".to_string()
-    } else if asks_for_scenarios && written.environment == Environment::Sim {
-        "a scorecard needs real hosts: add --env local".to_string()
-    } else if asks_for_scenarios && (written.upgrade_to.is_some() || card.rounds == 0) {
-        "a search with --upgrade-to or --rounds 0 has no scorecard: remove this flag".to_string()
-    } else if options.runs.is_some_and(|runs| runs < shard.count) {
-        format!("--shard {shard} needs at least --runs {}", shard.count)
-    } else {
-        if let Some(SearchGoal::Checker(name)) = &options.first {
-            harness.registry.validate_checker_name(name)?;
-        }
-        let mut plan = harness.prepare_series(written, options.adds_faults)?;
-        let written = plan.with(|it| (it.faults, it.check_standbys) = (written.faults.clone(), written.check_standbys));
-        if plan.speed.is_some() {
-            // Only the accelerator gives a run a speed, so that shrinking and stored schedules have the real one.
-            plan.speed = Some(Speed::REAL);
-        }
-        let seed = plan.seed.unwrap_or_else(run::random_seed);
-        let seed = (options.shard).map_or(seed, |shard| seed::derive_seed(seed, &format!("shard {shard}")));
-        plan.seed = Some(seed);
-        return Ok((written, plan));
+    if options.runs.is_some_and(|runs| runs < shard.count) {
+        return Err(Error::usage_error(format!(
+            "--shard {shard} needs at least --runs {}",
+            shard.count
+        )));
+    }
+    if let Some(SearchGoal::Checker(name)) = &options.first {
+        harness.registry.validate_checker_name(name)?;
+    }
+    let mut plan = harness.prepare_series(written, options.adds_faults)?;
+    let written = Plan {
+        faults: written.faults.clone(),
+        check_standbys: written.check_standbys,
+        ..plan.clone()
     };
-    Err(Error::usage_error(problem))
+    if plan.speed.is_some() {
+        // Only the accelerator gives a run a speed, so that shrinking and stored schedules have the real one.
+        plan.speed = Some(Speed::REAL);
+    }
+    let seed = plan.seed.unwrap_or_else(run::random_seed);
+    let seed = (options.shard).map_or(seed, |shard| seed::derive_seed(seed, &format!("shard {shard}")));
+    plan.seed = Some(seed);
+    Ok((written, plan))
 }

@@ -4,12 +4,11 @@
 //! cluster, and a cluster at real speed is mostly idle, so further runs start beside both.
 use super::acceleration::Accelerator;
 use super::confirmation::{Confirmed, Confirmer};
-use super::exploration::Selections;
 use super::follow_up::FollowUp;
 use super::forecast::Forecast;
+use super::groups::{Member, split};
 use super::repeats::Role;
 use super::scenarios::Setting;
-use super::scorecard::{Member, split};
 use super::session::{Budget, RunFinishedCallback};
 use super::summary::Unconfirmed;
 use super::timetable::Timetable;
@@ -20,6 +19,7 @@ use crate::series::executor::scheduler::{Queue, Room, schedule};
 use crate::series::executor::{FinishedRun, RunExecutor, Viewer};
 use splitbrain_core::{FaultKind, Nanos, Plan};
 use splitbrain_search::Search;
+use splitbrain_search::product::Selection;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -56,6 +56,9 @@ impl Hosts<'_> {
         }
     }
 }
+
+/// The selections of the product in a run, by the number of their episode.
+pub type Selections = Vec<(u32, Selection)>;
 
 pub enum Purpose {
     Row {

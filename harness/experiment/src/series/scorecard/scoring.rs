@@ -1,11 +1,13 @@
 //! Supplies the runs of a scorecard. This is all that `test` executes, and the first part of a search on real hosts.
-use super::confirmation::Confirmed;
-use super::pool::{Hosts, Job, LOAD_INTERVAL, Output, Pool, Purpose, Supplier, is_basic};
-use super::preparation::Series;
-use super::scorecard::{Card, Member, Permission, ScorecardOptions};
+use super::options::{Depth, Scope, ScorecardOptions};
+use super::{Card, Permission};
 use crate::error::Error;
 use crate::harness::progress::Progress;
 use crate::harness::shard::Shard;
+use crate::series::common::confirmation::Confirmed;
+use crate::series::common::groups::Member;
+use crate::series::common::pool::{Hosts, Job, LOAD_INTERVAL, Output, Pool, Purpose, Supplier, is_basic};
+use crate::series::common::preparation::Series;
 use crate::series::executor::RunExecutor;
 use splitbrain_core::plan::Placement;
 use splitbrain_core::{Environment, Nanos, Plan};
@@ -28,14 +30,22 @@ pub struct Scoring<'a> {
 
 impl<'a> Scoring<'a> {
     /// Fails if a selected scenario is unknown.
-    pub fn new(series: &Series, hosts: &Hosts, wanted: &'a ScorecardOptions) -> Result<Scoring<'a>, Error> {
+    pub fn new(
+        series: &Series,
+        hosts: &Hosts,
+        wanted: &'a ScorecardOptions,
+        depth: Depth,
+    ) -> Result<Scoring<'a>, Error> {
         let Series { runs, options, .. } = series;
         let mut card = Card::new(
             &runs.harness.registry,
             &hosts.setting,
             &Permission::of(&series.written),
             wanted,
-            options.shard.unwrap_or(Shard::WHOLE),
+            Scope {
+                shard: options.shard.unwrap_or(Shard::WHOLE),
+                depth,
+            },
             options.fail_on.min_severity(),
             hosts.accelerator.is_fast(),
         )?;

@@ -1,10 +1,20 @@
 use super::*;
+use crate::harness::shard::Shard;
+use crate::series::baseline::Baseline;
 use crate::series::executor::consequences::Consequences;
-use crate::{Harness, plan_file};
+use crate::{Harness, Scenarios, plan_file};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Environment, FaultKind, Validity};
 use splitbrain_search::Observation;
 
+const QUICK: Scope = Scope {
+    shard: Shard::WHOLE,
+    depth: Depth::Quick,
+};
+const DEEP: Scope = Scope {
+    shard: Shard::WHOLE,
+    depth: Depth::Deep,
+};
 const PLAN: &str = "name = 'mine'\n[deploy]\nfailure-timeout = '2s'\nserver.command = 'true'\n\
                     candidate = { command = 'true', observe = { elected = 'won', work = 'did' } }\n\
                     promises.exclusive-work = 'unless pause'";
@@ -95,7 +105,7 @@ fn scorecard(baseline: &str, series: &[Shows], calm: Shows) -> Scorecard {
         &setting,
         &permission,
         &options,
-        Shard::WHOLE,
+        DEEP,
         Severity::Violation,
         false,
     )
@@ -240,7 +250,6 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
     let names = |selected: Option<&str>| {
         let options = ScorecardOptions {
             selected: selected.map(|name| vec![name.into()]),
-            is_alone: true,
             ..ScorecardOptions::default()
         };
         let card = Card::new(
@@ -248,7 +257,7 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
             &setting,
             &permission,
             &options,
-            Shard::WHOLE,
+            QUICK,
             Severity::Violation,
             false,
         );
@@ -320,7 +329,7 @@ fn a_run_that_doubts_the_step_down_line_is_repeated_after_a_scenario_that_shows_
         &setting,
         &permission,
         &options,
-        Shard::WHOLE,
+        DEEP,
         Severity::Violation,
         false,
     )
@@ -361,13 +370,13 @@ fn rows_share_a_cluster_until_it_leaves_one_without_a_result() {
         selected: Some(names.map(String::from).into()),
         ..ScorecardOptions::default()
     };
-    let (whole, fails_from) = (Shard::WHOLE, Severity::Violation);
+    let fails_from = Severity::Violation;
     let mut card = Card::new(
         &harness.registry,
         &setting,
         &permission,
         &options,
-        whole,
+        DEEP,
         fails_from,
         false,
     )
@@ -457,21 +466,13 @@ fn errors_of_http_do_not_apply_to_redis() {
 fn with_whole_card(test: impl FnOnce(Card, &Setting, &Plan)) {
     let ((harness, setting, plan, permission), options) = (setting(PLAN), ScorecardOptions::default());
     let (registry, fails_from) = (&harness.registry, Severity::Violation);
-    let card = Card::new(
-        registry,
-        &setting,
-        &permission,
-        &options,
-        Shard::WHOLE,
-        fails_from,
-        false,
-    );
+    let card = Card::new(registry, &setting, &permission, &options, DEEP, fails_from, false);
     test(card.unwrap(), &setting, &plan);
 }
 
 #[test]
 fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
-    with_whole_card(|mut card, setting, model| {
+    with_whole_card(|mut card, setting, whole_plan| {
         let mut order = Vec::new();
         while let Some((index, plan)) = card.take(|_| true) {
             order.push(card.scenario(index).to_string());
@@ -491,7 +492,7 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
         assert_eq!(order.last().unwrap(), "main-server-fails-after-very-long-reign");
         assert_eq!(card.count_rows(), (order.len() - 7, order.len()));
         // The row of the steps has no trial, because these histories have no request.
-        let summary = card.finish(model).summary();
+        let summary = card.finish(whole_plan).summary();
         assert!(
             summary.starts_with(&format!("{} scenarios", order.len() + 1)) && summary.ends_with(", 8 not run"),
             "{summary}"
@@ -509,14 +510,14 @@ fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
         (vec![Http], true, vec![]),
         (vec![], false, vec![]),
     ] {
-        with_whole_card(|mut card, setting, model| {
+        with_whole_card(|mut card, setting, whole_plan| {
             let (index, plan) = card.take(|_| true).unwrap();
             let (mut calm, waiting) = (run(&plan, CALM), card.waiting_plans().len());
             calm.steps.protocols = protocols;
             calm.steps.unread.extend(has_unread.then(|| "s1 (TLS)".to_string()));
             card.record(index, &plan, &calm, setting);
             assert_eq!(card.waiting_plans().len(), waiting - dropped.len());
-            let mut rows = card.finish(model).rows;
+            let mut rows = card.finish(whole_plan).rows;
             rows.retain(|row| row.is_inapplicable && row.summary.starts_with("needs a program that uses"));
             assert_eq!(Vec::from_iter(rows.iter().map(|row| row.scenario.as_str())), dropped);
         });
@@ -546,7 +547,7 @@ fn after_a_slow_start_rows_share_a_local_cluster_if_similar_ones_have_survived()
 
 #[test]
 fn only_an_unconfirmed_finding_that_would_fail_keeps_a_search_from_succeeding() {
-    with_whole_card(|mut card, setting, model| {
+    with_whole_card(|mut card, setting, whole_plan| {
         for severity in [Severity::Hazard, Severity::Violation] {
             let (index, plan) = card.take(Plan::has_episodes).unwrap();
             let mut open = run(&plan, Shows::Unconfirmed);
@@ -558,11 +559,11 @@ fn only_an_unconfirmed_finding_that_would_fail_keeps_a_search_from_succeeding() 
                 is_of_group: true,
             };
             assert_eq!(
-                card.has_open_failure(model, &[of_group]),
+                card.has_open_failure(whole_plan, &[of_group]),
                 severity == Severity::Violation
             );
             card.record(index, &plan, &open, setting);
-            assert_eq!(card.has_open_failure(model, &[]), severity == Severity::Violation);
+            assert_eq!(card.has_open_failure(whole_plan, &[]), severity == Severity::Violation);
         }
     });
 }
@@ -578,21 +579,10 @@ fn a_test_ends_if_the_run_without_faults_hides_the_other_rows() {
         (true, CALM, "increase --time"),
         (false, Shows::Violation("exactly-once"), "increase --time"),
     ] {
-        let options = ScorecardOptions {
-            ends_if_void,
-            ..ScorecardOptions::default()
-        };
+        let options = ScorecardOptions::default();
         let (registry, fails_from) = (&harness.registry, Severity::Violation);
-        let mut card = Card::new(
-            registry,
-            &setting,
-            &permission,
-            &options,
-            Shard::WHOLE,
-            fails_from,
-            false,
-        )
-        .unwrap();
+        let mut card = Card::new(registry, &setting, &permission, &options, DEEP, fails_from, false).unwrap();
+        card.ends_if_void = ends_if_void;
         let (index, calm) = card.take(|_| true).unwrap();
         assert_eq!(card.active_rows(), ["no-fault"]);
         card.record(index, &calm, &run(&calm, shows), &setting);
@@ -613,10 +603,9 @@ fn steps_that_are_hidden_or_asked_for_in_vain_leave_a_gap() {
         ("", Some("leader-crashes"), true, false),
         ("faults = ['kill']\n", None, true, false),
     ] {
-        let (harness, setting, model, permission) = setting(&format!("{keys}{PLAN}"));
+        let (harness, setting, whole_plan, permission) = setting(&format!("{keys}{PLAN}"));
         let options = ScorecardOptions {
             selected: selected.map(|name| vec![name.into()]),
-            is_alone: true,
             ..ScorecardOptions::default()
         };
         let registry = &harness.registry;
@@ -625,7 +614,7 @@ fn steps_that_are_hidden_or_asked_for_in_vain_leave_a_gap() {
             &setting,
             &permission,
             &options,
-            Shard::WHOLE,
+            QUICK,
             Severity::Violation,
             false,
         );
@@ -642,7 +631,7 @@ fn steps_that_are_hidden_or_asked_for_in_vain_leave_a_gap() {
             run.steps.hidden = is_hidden.then(|| HIDDEN.into());
             card.record(index, &plan, &run, &setting);
         }
-        let card = card.finish(&model);
+        let card = card.finish(&whole_plan);
         assert_eq!(card.gaps().is_some(), has_gap, "{keys} {selected:?} {is_hidden}");
         let is_named_first = card.unchecked.is_some_and(|text| text.contains(HIDDEN));
         assert_eq!(is_named_first, is_hidden && has_gap);

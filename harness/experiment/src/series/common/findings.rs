@@ -235,7 +235,8 @@ mod tests {
         let plan = crate::plan_file::plan_from_text(text);
         let plan = plan.unwrap();
         let runs = RunExecutor::new(&harness, &plan, None, &Default::default()).unwrap();
-        let mut search = super::super::session::start_search(&harness.registry, &plan, Default::default()).unwrap();
+        let mut search =
+            crate::series::common::session::new_search(&harness.registry, &plan, Default::default()).unwrap();
         let mut findings = Findings::new(&plan);
         for text in [
             "n3 lacks revision 7",

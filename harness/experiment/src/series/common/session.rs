@@ -63,7 +63,7 @@ pub fn prepare_plan(registry: &Registry, plan: &Plan, adds_faults: bool) -> Resu
 impl Harness {
     /// Like [`prepare_plan`], and without the hosts that are jobs. With `adds_faults`, the runs check the standbys if
     /// the remaining hosts allow it.
-    pub(super) fn prepare_series(&self, plan: &Plan, adds_faults: bool) -> Result<Plan, Error> {
+    pub(crate) fn prepare_series(&self, plan: &Plan, adds_faults: bool) -> Result<Plan, Error> {
         let mut plan = self.without_jobs(prepare_plan(&self.registry, plan, adds_faults)?)?;
         let system = self.registry.system_of(&plan)?;
         if adds_faults && fault_inputs::obstacle_to_standby_check(&plan, system.as_ref()).is_none() {
@@ -74,7 +74,7 @@ impl Harness {
 }
 
 /// Creates the search for a plan. The plan must already be validated, and must have a seed.
-pub fn start_search(registry: &Registry, plan: &Plan, choice: SearchStrategy) -> Result<Search, Error> {
+pub fn new_search(registry: &Registry, plan: &Plan, choice: SearchStrategy) -> Result<Search, Error> {
     let ResolvedPlan { system, header, .. } = registry.resolve(plan.clone())?;
     let strategy = match choice {
         SearchStrategy::Guided => fault_inputs::guided_strategy(plan, system.as_ref()),

@@ -7,8 +7,8 @@
 //! and none has run.
 use super::sharing::Family;
 use super::{Card, Entry, FIRST_ROWS, Permission};
-use crate::series::search::repeats::RowFact;
-use crate::series::search::scenarios::Setting;
+use crate::series::common::repeats::RowFact;
+use crate::series::common::scenarios::Setting;
 use splitbrain_analysis::steps::Learned;
 use splitbrain_core::FaultKind;
 use splitbrain_report::scorecard::{Row, RowResult, Scorecard, StepGrid, StepTrial};

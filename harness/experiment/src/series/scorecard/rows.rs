@@ -1,6 +1,6 @@
 //! Judges the runs of a scenario, and makes its row from them.
+use crate::series::common::repeats::Standing;
 use crate::series::executor::FinishedRun;
-use crate::series::search::repeats::Standing;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{FaultKind, Plan, Severity, Validity};
 use splitbrain_report::causes::Reading;

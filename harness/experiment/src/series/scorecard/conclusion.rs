@@ -1,10 +1,12 @@
 //! Turns the runs of `test` or `search` into their result: the scorecard, the stored files and the exit code.
-use super::exit_code_of_runs;
-use super::files::save_json;
-use super::preparation::Series;
-use super::scorecard::{Card, ScorecardOptions, save_latest};
-use super::summary::{ScoredSearch, SearchOutcome, StoredFinding, Unconfirmed};
+use super::Card;
+use super::files::save_latest;
+use super::options::ScorecardOptions;
 use crate::error::Error;
+use crate::series::common::execution::exit_code_of_runs;
+use crate::series::common::files::save_json;
+use crate::series::common::preparation::Series;
+use crate::series::common::summary::{ScoredSearch, SearchOutcome, StoredFinding, Unconfirmed};
 use splitbrain_core::{Plan, Severity};
 use splitbrain_report::scorecard::RowResult;
 use splitbrain_runner::run_store::SEARCHES_FOLDER;
@@ -53,17 +55,19 @@ impl Conclusion {
             leads: Vec::new(),
         };
         let counted = compare_with_baseline(&mut result, plan, wanted, options.fail_on.min_severity());
-        // Who asks for scenarios must not get a success without their results.
-        let is_asked = wanted.is_alone || wanted.selected.is_some();
-        let has_gaps = is_asked && result.scorecard.as_ref().is_some_and(|card| card.gaps().is_some());
         // Further runs of a search can make up for any other row.
         let mut rows = result.scorecard.iter().flat_map(|card| &card.rows);
         let lacks_steps = rows.any(|row| row.scenario == STEPS && row.result == RowResult::Unknown);
         Conclusion {
             result,
             counted,
-            is_incomplete: has_gaps || lacks_steps || has_open_failure,
+            is_incomplete: lacks_steps || has_open_failure,
         }
+    }
+
+    /// Counts a gap in the scorecard as a missing result. Who asks for scenarios must not get a success without them.
+    pub fn require_all_rows(&mut self) {
+        self.is_incomplete |= self.result.scorecard.as_ref().is_some_and(|card| card.gaps().is_some());
     }
 
     pub fn save(&mut self, series: &Series) {

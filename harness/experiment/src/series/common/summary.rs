@@ -1,6 +1,6 @@
 //! Result of a search or of repeated runs.
-use super::shrink::ShrunkSchedule;
 use crate::error::Error;
+use crate::series::shrink::ShrunkSchedule;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::{Plan, Severity};
 use splitbrain_report::scorecard::Scorecard;
@@ -56,7 +56,7 @@ pub struct Unconfirmed {
     pub causes: Vec<String>,
     /// Whether several rows have shared the run. Their own runs can refute the finding.
     #[serde(skip)]
-    pub(super) is_of_group: bool,
+    pub(crate) is_of_group: bool,
 }
 
 impl std::fmt::Display for Unconfirmed {
@@ -137,7 +137,7 @@ pub struct SearchOutcome {
     pub save_error: Option<Error>,
 }
 
-/// Result of [`crate::Harness::search_with_scorecard`]. `search --json` prints this struct.
+/// Result of [`crate::Harness::test`] and of [`crate::Harness::search_with_scorecard`]. `--json` prints this struct.
 #[derive(Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ScoredSearch {
@@ -159,7 +159,7 @@ pub struct ScoredSearch {
 }
 
 impl SearchOutcome {
-    pub(super) fn new(plan: &Plan) -> SearchOutcome {
+    pub(crate) fn new(plan: &Plan) -> SearchOutcome {
         SearchOutcome {
             name: plan.name.clone(),
             system: plan.system.clone(),
@@ -182,7 +182,7 @@ impl SearchOutcome {
 
     /// Computes an upper bound for the failure rate if no run has failed. Here, a run fails if it has an anomaly whose
     /// severity is at least the given one. The runs must be independent.
-    pub(super) fn compute_failure_rate_bound(&mut self, failing: Severity) {
+    pub(crate) fn compute_failure_rate_bound(&mut self, failing: Severity) {
         let is_clean = self
             .findings
             .iter()

@@ -27,7 +27,7 @@ const EXCUSABLE: [Guarantee; 4] = [
 
 /// The built-in scenarios, and those of the user.
 #[derive(Clone, Debug)]
-pub struct Scenarios(pub(super) Vec<Scenario>);
+pub struct Scenarios(pub(crate) Vec<Scenario>);
 
 impl Default for Scenarios {
     fn default() -> Scenarios {
@@ -62,7 +62,7 @@ impl Scenarios {
     }
 
     /// Returns the scenario of a name such as `lock-server-restarts/redis`.
-    pub(super) fn find(&self, name: &str) -> Result<&Scenario, Error> {
+    pub(crate) fn find(&self, name: &str) -> Result<&Scenario, Error> {
         let found = self
             .0
             .iter()
@@ -89,9 +89,10 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 }
 
 /// A cluster on which scenarios run.
-pub(super) struct Setting {
+pub(crate) struct Setting {
     pub stage: Stage,
     pub header: Header,
+    /// The plan with its secrets. The header has a masked copy.
     plan: Plan,
 }
 

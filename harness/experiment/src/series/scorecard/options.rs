@@ -1,0 +1,65 @@
+//! The settings of a scorecard.
+use crate::error::Error;
+use crate::harness::shard::Shard;
+use crate::series::baseline::Baseline;
+use crate::series::common::scenarios::Scenarios;
+use splitbrain_core::{Environment, Plan};
+
+/// The rows of the scorecard of a test or a search, and what they are compared with.
+#[non_exhaustive]
+pub struct ScorecardOptions {
+    /// Known scenarios. The default is the built-in ones.
+    pub scenarios: Scenarios,
+    /// Names of the scenarios to run, or `all`. They run whatever faults and script the plan has. With `None`, each
+    /// scenario runs whose faults the plan allows.
+    pub selected: Option<Vec<String>>,
+    /// Number of runs of each scenario. The default is 1. With 0, a search omits the scorecard.
+    pub rounds: u32,
+    /// Known anomalies and times.
+    pub baseline: Baseline,
+    /// Command that runs the plan, to which each row adds its scenario and its seed.
+    pub command: String,
+}
+
+impl Default for ScorecardOptions {
+    fn default() -> ScorecardOptions {
+        ScorecardOptions {
+            scenarios: Scenarios::default(),
+            selected: None,
+            rounds: 1,
+            baseline: Baseline::default(),
+            command: "splitbrain run PLAN".into(),
+        }
+    }
+}
+
+impl ScorecardOptions {
+    /// Fails if `plan` cannot have this scorecard.
+    pub(crate) fn check(&self, plan: &Plan) -> Result<(), Error> {
+        if plan.environment == Environment::Sim {
+            return Err(Error::usage_error("a scorecard needs real hosts: add --env local"));
+        }
+        if plan.upgrade_to.is_some() || self.rounds == 0 {
+            return Err(Error::usage_error(
+                "a search with --upgrade-to or --rounds 0 has no scorecard: remove this flag",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// How much a scorecard runs beyond the scenarios that the user has named.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Depth {
+    /// No deep scenario, and a limited number of trials of steps.
+    Quick,
+    /// Also the deep scenarios, and all trials.
+    Deep,
+}
+
+/// The part of all rows that a scorecard has.
+#[derive(Clone, Copy)]
+pub struct Scope {
+    pub shard: Shard,
+    pub depth: Depth,
+}
