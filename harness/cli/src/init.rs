@@ -84,8 +84,8 @@ pub fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
     }
     let reply = match shown.into_iter().find(|(service, _)| *service == main.service) {
         Some((_, reply)) => Some(reply),
-        None if args.json || answers.question.choices.is_empty() || (has_hints(args) && main.signal.is_some()) => None,
-        None if can_ask(args) && (answers.question.choices.len() > 1 || main.signal.is_none()) => {
+        None if args.json || answers.question.choices.is_empty() || (has_hints(args) && main.has_signal()) => None,
+        None if can_ask(args) && (answers.question.choices.len() > 1 || !main.has_signal()) => {
             answers
                 .proposed
                 .signal

@@ -54,8 +54,10 @@ impl Answers {
         let answer = |pick, it: &Discovery| Answer {
             pick,
             plan: it.plan_text(draft, file.parent().unwrap_or(Path::new(""))),
-            signal: it.signal_text_for(draft),
-            times: (it.signal.as_ref()).map(|_| format!("{} {}", it.failovers(), it.duration(draft))),
+            signal: it.signal_text(draft),
+            times: it
+                .has_signal()
+                .then(|| format!("{} {}", it.failovers(), it.duration(draft))),
             bug: it.bug().map(|(what, arguments)| (what.into(), arguments.into())),
             verdict: it.verdict().cloned(),
         };

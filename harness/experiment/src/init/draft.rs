@@ -16,14 +16,21 @@ const PROJECT_FILES: [&str; 5] = [
 
 /// What the flags of `splitbrain init` say about a program.
 pub struct Program<'a> {
+    /// The words of the command that starts a replica.
     pub command: &'a [String],
+    /// Command that runs once, before the replicas start.
     pub setup: Option<&'a str>,
+    /// Files and folders that the hosts need.
     pub files: &'a [String],
+    /// TCP ports of the program.
     pub ports: &'a [u16],
     /// Each one has the form `NAME=VALUE`.
     pub variables: &'a [String],
+    /// System of the servers that the program uses.
     pub servers: Option<&'a str>,
+    /// Lease or session time of the program.
     pub failure_timeout: Option<Nanos>,
+    /// Number of hosts that run the command.
     pub replicas: Option<u32>,
     /// File with further probes.
     pub probes: Option<&'a Path>,

@@ -20,43 +20,26 @@ use crate::error::Error;
 use crate::harness::Harness;
 use crate::harness::progress::Progress;
 use asking::{Hints, Judgement, Pick, Question};
-use inquiry::{Bug, Failover, Finding, Told, Way};
+use inquiry::{Bug, Finding, Signal, Told, Way};
 use runs::Runs;
-use splitbrain_core::deploy::Observe;
 use splitbrain_core::turns::WorkShape;
-use splitbrain_core::{Event, FaultKind, Name, Nanos, Plan, Validity};
+use splitbrain_core::{Event, FaultKind, Nanos, Plan, Validity};
 use splitbrain_systems::definitions::probe::Kind;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-const MAX_CHOICES: usize = 5;
 /// Failure timeout of a program in which no failover has happened.
 const TIMEOUT_WITHOUT_FAILOVER: Nanos = Nanos::secs(10);
 
 /// What [`Harness::discover`] has found out about a program.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Discovery {
-    /// Keys of the table `observe`. `None` if no signal was proven. A database has no keys, but a URL.
-    pub signal: Option<Observe>,
-    /// Library whose log line or gauge the program has.
-    pub library: Option<&'static str>,
-    /// Other signals, the best one first.
-    pub choices: Vec<Observe>,
-    /// The killed leader, its successor, and the time between them.
-    pub kill: Option<(Name, Name, Nanos)>,
-    /// Time from a partition of the leader to the election of its successor.
-    pub partition: Option<Nanos>,
-    /// Whether the leader that was cut off has stepped down before its successor was elected.
-    pub steps_down_in_time: bool,
-    /// Whether the program exits when it loses the leadership.
-    pub exits: bool,
-    /// Whether the program is a server that elects with its peers, and not a candidate.
-    pub is_server: bool,
     /// Name of the service that the plan tests.
     pub service: String,
     /// Folder with the logs of the runs. It remains only if the plan has no signal, or proves nothing.
     pub logs: Option<PathBuf>,
+    /// Whether the program is a server that elects with its peers, and not a candidate.
+    is_server: bool,
     /// Compose services of the candidates, if the project has other hosts too.
     candidates: Option<String>,
     answers: Vec<(Pick, Discovery)>,
@@ -69,31 +52,12 @@ pub struct Discovery {
 impl Discovery {
     /// `surveyed` is the complete plan of the run.
     fn new(finding: Finding, surveyed: &Plan) -> Discovery {
-        let longest = |kinds: &[FaultKind]| {
-            let failovers = finding.failovers.iter().filter(|it| kinds.contains(&it.fault));
-            failovers.max_by_key(|failover| failover.time).copied()
-        };
         let containers = &surveyed.compose.containers;
         let members = containers.iter().filter(|it| finding.hosts.contains(&it.host));
         let mut services = Vec::from_iter(members.map(|container| container.service.as_str()));
         services.dedup();
         let has_others = containers.len() > finding.hosts.len();
-        let is_orderly = |it: &Failover| it.is_orderly || it.fault == FaultKind::Pause;
-        let (best, partition) = (finding.proven.first(), longest(&[FaultKind::Partition]));
-        let others = finding
-            .proven
-            .iter()
-            .skip(1)
-            .chain(finding.dropped.iter().map(|(signal, _)| signal));
-        let library = |name: &&str| best.is_some_and(|best| best.library.as_deref() == Some(name));
         Discovery {
-            signal: best.map(|best| best.observe.clone()),
-            library: ["client-go", "controller-runtime", "MongoDB"].into_iter().find(library),
-            choices: others.take(MAX_CHOICES).map(|signal| signal.observe.clone()).collect(),
-            kill: longest(&[FaultKind::Kill]).map(|it| (it.hosts.0, it.hosts.1, it.time)),
-            partition: partition.map(|failover| failover.time),
-            steps_down_in_time: partition.is_some() && finding.failovers.iter().all(is_orderly),
-            exits: finding.exits,
             is_server: !surveyed.deploy.has_candidates() && !has_others,
             service: finding.service.clone(),
             logs: None,
@@ -142,9 +106,14 @@ impl Discovery {
         self.verdict.as_ref()
     }
 
+    /// Returns `true` if the plan has a signal.
+    pub fn has_signal(&self) -> bool {
+        self.signal().is_some()
+    }
+
     /// Returns `true` if the plan has a signal, and would have a verdict in a run without faults.
     pub fn is_complete(&self) -> bool {
-        self.signal.is_some() && self.verdict.as_ref().is_none_or(|it| it.validity != Validity::Unknown)
+        self.has_signal() && self.verdict.as_ref().is_none_or(|it| it.validity != Validity::Unknown)
     }
 
     /// Returns a failure that the program has shown already, and the arguments with which `run` shows it again.
@@ -167,13 +136,23 @@ impl Discovery {
         self.finding.kind == Kind::Coordination
     }
 
+    fn signal(&self) -> Option<&Signal> {
+        self.finding.proven.first()
+    }
+
+    /// Returns the longest time from such a fault of the leader to the election of its successor.
+    fn failover(&self, fault: FaultKind) -> Option<Nanos> {
+        let failovers = self.finding.failovers.iter().filter(|failover| failover.fault == fault);
+        failovers.map(|failover| failover.time).max()
+    }
+
     fn way(&self) -> Option<&Way> {
-        self.finding.proven.first()?.way.as_ref()
+        self.signal()?.way.as_ref()
     }
 
     /// Returns the time to live of the lock, if the failovers agree with it.
     fn lease(&self) -> Option<Nanos> {
-        let best = self.finding.proven.first()?;
+        let best = self.signal()?;
         let fits = |ttl: &Nanos| (self.finding.failovers.iter()).all(|it| it.time * 2 < *ttl * 3 + Nanos::secs(1));
         best.lock.as_ref()?.ttl.filter(|ttl| !best.is_released && fits(ttl))
     }
@@ -181,11 +160,11 @@ impl Discovery {
     /// Returns the lease that the lock server has stated. Otherwise, returns the longest failover with a margin of a
     /// quarter, in whole seconds. A lease can be nearly a third old when its holder fails, so a failover can be
     /// shorter.
-    pub fn failure_timeout(&self) -> Option<Nanos> {
+    fn failure_timeout(&self) -> Option<Nanos> {
         if let Some(way) = self.way() {
             return Some(way.timeout);
         }
-        let lacks_failover = self.finding.bug.is_some() && self.kill.is_none();
+        let lacks_failover = self.finding.bug.is_some() && self.failover(FaultKind::Kill).is_none();
         let known = self.lease().or(lacks_failover.then_some(TIMEOUT_WITHOUT_FAILOVER));
         known.or(self.measured_timeout()).max(self.finding.least_timeout)
     }
@@ -193,12 +172,8 @@ impl Discovery {
     fn measured_timeout(&self) -> Option<Nanos> {
         let times = self.finding.failovers.iter().map(|it| it.time);
         // A fault can miss the short time for which a job holds its lock.
-        let best = self.finding.proven.first().filter(|it| it.is_released);
-        let longest = times
-            .chain(best.and_then(|best| best.lock.as_ref()?.ttl))
-            .chain(self.kill.map(|(.., time)| time))
-            .chain(self.partition)
-            .max()?;
+        let best = self.signal().filter(|it| it.is_released);
+        let longest = times.chain(best.and_then(|best| best.lock.as_ref()?.ttl)).max()?;
         Some(Nanos::secs(
             (longest.0 + longest.0 / 4).div_ceil(Nanos::secs(1).0).max(1),
         ))

@@ -1,9 +1,7 @@
 //! Derives the plan of the survey and the plan of a discovery from the draft of the user.
-use super::inquiry::Signal;
 use super::{Discovery, outside};
 use splitbrain_core::deploy::{Client, Deploy, DeployedProgram, Observe};
 use splitbrain_core::turns::WorkShape;
-use splitbrain_core::writes::WritePatterns;
 use splitbrain_core::{Nanos, Plan};
 use splitbrain_systems::definitions::observer::staying_after;
 use std::num::NonZeroU32;
@@ -101,15 +99,6 @@ fn completed(drafted: Observe, mut found: Observe) -> Observe {
     keys.try_into().expect("both tables have this type")
 }
 
-/// Returns the key `writes`.
-pub(super) fn writes_of(signal: &Signal) -> Option<WritePatterns> {
-    match &signal.writes[..] {
-        [] => None,
-        [pattern] => Some(WritePatterns::One(pattern.clone())),
-        patterns => Some(WritePatterns::List(patterns.to_vec())),
-    }
-}
-
 /// Returns the plan of a run that records all that the program shows.
 pub(super) fn survey(draft: &Plan) -> Plan {
     let mut deploy = without_signal(draft);
@@ -142,26 +131,15 @@ impl Discovery {
         let timeout = deploy.failure_timeout;
         let are_all_alike = draft.placement().has_containers_of_user() && plan.compose.candidates.is_none();
         let program = elector(&mut deploy, self.is_server, are_all_alike);
-        program.observe = self.signal.clone();
-        if let Some(signal) = self.finding.proven.first() {
-            program.observe.take_if(|_| signal.client.is_some());
-            if let Some(observe) = &mut program.observe {
-                let has_lines = signal.observe.elected.is_some() && !signal.has_keys();
-                observe.guessed = has_lines && !self.finding.repeats_election;
-                observe.job.clone_from(&signal.job);
-                observe.finished.clone_from(&signal.finished);
-                observe.address = signal.address;
-                observe.writes = writes_of(signal);
-                // For writes, the default is at least the failure timeout.
-                observe
-                    .idle
-                    .take_if(|idle| !signal.writes.is_empty() && signal.way.is_none() && Some(*idle) <= timeout);
-                observe.key.clone_from(&signal.key);
-                if let Some(way) = &signal.way {
-                    observe.begins.clone_from(&way.begins);
-                    observe.started = way.started.clone();
-                }
+        program.observe = None;
+        if let Some(signal) = self.signal() {
+            let mut observe = signal.observe.clone();
+            observe.guessed = observe.elected.is_some() && !signal.has_keys() && !self.finding.repeats_election;
+            // For writes, the default is at least the failure timeout.
+            if observe.writes.is_some() && signal.way.is_none() && observe.idle <= timeout {
+                observe.idle = None;
             }
+            program.observe = signal.client.is_none().then_some(observe);
             deploy.holders =
                 NonZeroU32::new(signal.holders as u32).filter(|it| it.get() > 1 && signal.client.is_none());
             deploy.host_ports.clone_from(&signal.ports);
@@ -197,7 +175,7 @@ impl Discovery {
 
     /// Returns the address of a database for its clients. Applications use a proxy if there is one.
     pub(super) fn client_url(&self) -> Option<String> {
-        let url = self.finding.proven.first()?.client.clone()?;
+        let url = self.signal()?.client.clone()?;
         let Some(((before, after), proxy)) = url.split_once("{name}:").zip(self.finding.proxy.as_ref()) else {
             return Some(url);
         };

@@ -1,12 +1,10 @@
 //! Formats a discovery as a commented plan.
 use super::document::Document;
-use super::inquiry::Signal;
-use super::plan::writes_of;
 use super::{Discovery, outside};
 use crate::plans::plan_text::scale_default_times;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::turns::WorkShape;
-use splitbrain_core::{Environment, Nanos, Plan};
+use splitbrain_core::{Environment, FaultKind, Nanos, Plan};
 use std::path::Path;
 use toml::{Table, Value};
 
@@ -135,7 +133,7 @@ impl Discovery {
     }
 
     fn is_untimed(&self, draft: &Plan) -> bool {
-        self.signal.is_some() && draft.deploy.failure_timeout.or(self.failure_timeout()).is_none()
+        self.has_signal() && draft.deploy.failure_timeout.or(self.failure_timeout()).is_none()
     }
 
     /// Says in one sentence how long a run of the plan takes.
@@ -157,31 +155,21 @@ impl Discovery {
     }
 
     /// Returns the keys of the signal with their comments. Without a signal, returns what was tried, as comments.
-    pub fn signal_text(&self) -> String {
-        let mut added = self.finding.proven.first().map(added_keys).unwrap_or_default();
-        added.extend(self.signal.iter().flat_map(to_table));
-        added.extend(self.client_url().map(|url| ("url".to_string(), url.into())));
-        self.text_of_signal(&added)
-    }
-
-    /// Like [`Discovery::signal_text`], with the keys of the draft.
-    pub fn signal_text_for(&self, draft: &Plan) -> String {
+    pub fn signal_text(&self, draft: &Plan) -> String {
         let plan = self.plan(draft);
-        match plan.deploy.judged_signal().filter(|_| self.client_url().is_none()) {
-            Some(observe) => self.text_of_signal(&to_table(observe)),
-            None => self.signal_text(),
-        }
-    }
-
-    fn text_of_signal(&self, table: &Table) -> String {
+        let url = self.client_url();
+        let planned = plan.deploy.judged_signal().filter(|_| url.is_none());
+        let observe = planned.or(self.signal().map(|signal| &signal.observe));
+        let mut table = observe.map(to_table).unwrap_or_default();
+        table.extend(url.map(|url| ("url".to_string(), url.into())));
         let mut text = Document::default();
-        self.add_signal(&mut text, table);
+        self.add_signal(&mut text, &table);
         text.into_text()
     }
 
     /// `table` is the table `observe`, or that of the clients.
     fn add_signal(&self, text: &mut Document, table: &Table) {
-        let (before, after) = match &self.signal {
+        let (before, after) = match self.signal() {
             Some(_) => (self.evidence(table), self.advice(table)),
             None if self.finding.notes.is_empty() => (self.attempts(), Vec::new()),
             None => Default::default(),
@@ -199,7 +187,8 @@ impl Discovery {
     fn evidence(&self, table: &Table) -> Vec<String> {
         let (finding, mut lines) = (&self.finding, Vec::new());
         if let Some((best, others)) = finding.proven.split_first() {
-            let (name, is_complete) = (best.describe(), self.partition.is_some() || finding.bug.is_none());
+            let name = best.describe();
+            let is_complete = self.failover(FaultKind::Partition).is_some() || finding.bug.is_none();
             lines.push(match (&best.lock, finding.failovers.is_empty()) {
                 _ if best.way.is_some() => "The plan takes it as true that the lock must protect this work.".into(),
                 _ if finding.is_selected => "The plan takes it as true that only one replica may do this.".into(),
@@ -244,7 +233,7 @@ impl Discovery {
             lines.extend(finding.unread.iter().map(|why| format!("Some {why}.")));
         }
         if has("elected") && !has("deposed") {
-            lines.push(String::from(match self.exits {
+            lines.push(String::from(match finding.exits {
                 true => "The program exits when it loses the leadership, so the key `deposed` is not needed.",
                 false => "No line about a step-down was found. If there is one, set the key `deposed`.",
             }));
@@ -269,7 +258,7 @@ impl Discovery {
         ));
         for (signal, why) in finding.dropped.iter().take(MAX_DROPPED) {
             lines.push(format!("{}: {why}.", signal.describe()));
-            let keys = Table::from_iter(to_table(&signal.observe).into_iter().chain(added_keys(signal)));
+            let keys = to_table(&signal.observe);
             lines.extend(
                 in_order(&keys)
                     .into_iter()
@@ -287,14 +276,15 @@ impl Discovery {
 
     /// Describes the measured failovers in one sentence.
     pub fn failovers(&self) -> String {
-        let Some((.., kill)) = self.kill else {
+        let Some(kill) = self.failover(FaultKind::Kill) else {
             return "No failover was measured.".into();
         };
         let seconds = |time: Nanos| format!("{:.1} s", time.as_secs_f64());
-        if self.finding.is_selected && self.partition.is_none() {
+        let partition = self.failover(FaultKind::Partition);
+        if self.finding.is_selected && partition.is_none() {
             return format!("Failover: {} after a kill.", seconds(kill));
         }
-        let cut = self.partition.map_or("none".into(), seconds);
+        let cut = partition.map_or("none".into(), seconds);
         format!("Failover: {} after a kill, {cut} in a partition.", seconds(kill))
     }
 }
@@ -317,18 +307,6 @@ fn with_relative_paths(mut plan: Plan, folder: &Path) -> Plan {
         .filter(|path| !path.is_empty())
         .for_each(|path| *path = relative_to(folder, path));
     plan
-}
-
-/// Returns the keys of `signal` that the released table has no field for.
-fn added_keys(signal: &Signal) -> Table {
-    let lines = [("job", &signal.job), ("finished", &signal.finished)].into_iter();
-    let job = lines.filter_map(|(key, line)| Some((key.to_string(), line.clone()?.into())));
-    let key = signal.key.iter().map(|key| ("key".to_string(), to_table(key).into()));
-    let address = signal
-        .address
-        .map(|address| ("address".to_string(), address.to_string().into()));
-    let writes = writes_of(signal).and_then(|it| Some(("writes".to_string(), Value::try_from(it).ok()?)));
-    job.chain(key).chain(address).chain(writes).collect()
 }
 
 fn to_table(value: impl serde::Serialize) -> Table {
@@ -387,6 +365,7 @@ fn relative_to(folder: &Path, file: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::init::inquiry::{Failover, Finding, Signal};
     use crate::plan_file::parse;
     use splitbrain_core::deploy::Observe;
 
@@ -396,12 +375,20 @@ mod tests {
                      files = ['sub/a']\nenv = { A = '1' }";
         let draft = parse(draft).unwrap();
         let signal: Observe = toml::from_str(r#"elected = "it's \"me\" \\d""#).unwrap();
-        let host = "c1".parse().unwrap();
+        let mut proven = Signal::default();
+        proven.observe = signal.clone();
+        let failover = |fault, millis| Failover {
+            fault,
+            time: Nanos::millis(millis),
+        };
+        let finding = Finding {
+            proven: vec![proven],
+            failovers: vec![failover(FaultKind::Kill, 200), failover(FaultKind::Partition, 2900)],
+            repeats_election: true,
+            ..Finding::default()
+        };
         let discovery = Discovery {
-            signal: Some(signal.clone()),
-            choices: vec![signal.clone()],
-            kill: Some((host, host, Nanos::millis(200))),
-            partition: Some(Nanos::millis(2900)),
+            finding,
             ..Discovery::default()
         };
         let plan = parse(&discovery.plan_text(&draft, Path::new("sub"))).unwrap();

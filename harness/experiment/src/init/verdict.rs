@@ -30,7 +30,9 @@ const SIGNALS: &str = "signals";
 /// What the checkers say about the time without faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judgement {
+    /// The worst verdict.
     pub validity: Validity,
+    /// Its first finding, or else its summary.
     pub summary: String,
     /// Length of the judged part.
     pub seconds: u64,
@@ -55,7 +57,7 @@ pub(super) fn judge(text: &str, found: &Signal, hosts: &[Name], calm: &[Event]) 
         ),
         Ok(header) => {
             let observe = header.plan.deploy.judged_signal()?;
-            let is_own_page = found.field.is_some() && found.key.is_none() && observe.url == found.observe.url;
+            let is_own_page = found.field.is_some() && found.observe.key.is_none() && observe.url == found.observe.url;
             if found.client.is_some() || (observe.is_sampled() && !is_own_page) {
                 return None;
             }

@@ -4,7 +4,6 @@
 //! - [`effects`] reads the rows that list who wrote to a resource. It does no input or output either.
 //! - [`observer`] is the process that runs beside the program. It sends the events that a candidate would send.
 //! - [`SHIPPED`] contains the definitions of the folder `systems`.
-//! - [`discovery`] judges by their words which lines and fields can be a signal.
 //!
 //! ```
 //! use splitbrain_core::Epoch;
@@ -17,7 +16,6 @@
 //! # Ok::<(), String>(())
 //! ```
 
-pub mod discovery;
 pub mod effects;
 pub mod hosts;
 pub mod observer;

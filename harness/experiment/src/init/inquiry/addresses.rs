@@ -2,9 +2,9 @@
 //! it shows more than the lines of the program.
 use super::recording::View;
 use super::signal::Signal;
+use super::wording::words::Rank;
 use splitbrain_core::Name;
 use splitbrain_core::deploy::Sighting;
-use splitbrain_systems::definitions::discovery::words::Rank;
 use splitbrain_systems::definitions::probe::{ADDRESSES, LEADER, place_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -24,8 +24,8 @@ pub(super) fn signal(view: View) -> Option<Signal> {
     let owners = BTreeSet::from_iter(holders.values().filter(|hosts| hosts.len() == 1).flatten());
     let of_address = |address: &IpAddr| {
         let mut signal = Signal::new(Default::default(), Rank::Stated);
-        signal.address = Some(*address);
-        signal.field = Some((ADDRESSES.into(), place_of(signal.address), LEADER.into()));
+        signal.observe.address = Some(*address);
+        signal.field = Some((ADDRESSES.into(), place_of(signal.observe.address), LEADER.into()));
         signal
     };
     // An address that all hosts have at once belongs to a balancer or to anycast.

@@ -7,8 +7,8 @@ use super::proof::Timeline;
 use super::recording::{Episode, View};
 use super::shapes::{Statements, shard_patterns};
 use super::signal::{Lock, Reign, Signal};
+use super::wording::words::{self, Rank};
 use splitbrain_core::{Name, Nanos};
-use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::collections::BTreeSet;
 
 /// Most keys of which each one is compared with all lines.
@@ -122,23 +122,4 @@ pub(super) fn signals(
         found.extend(shards.chain(single).next());
     }
     found
-}
-
-/// Orders the signals by what the server confirms: all of its locks, then one of them, then none.
-pub(super) fn confirm(signals: &mut [Signal], view: View) {
-    for signal in signals.iter_mut() {
-        signal.lock = lock_of(signal, view);
-    }
-    let released = signals.iter().filter(|it| it.is_released);
-    let passed = BTreeSet::from_iter(released.flat_map(|it| &it.lock).flat_map(|lock| lock.keys.clone()));
-    signals.sort_by_key(|signal| {
-        let is_asked = signal.library.is_some() && signal.field.is_some();
-        let is_stated = signal.rank >= Rank::Stated;
-        let locks = signal.lock.as_ref().map_or(0, |lock| lock.keys.len().min(2));
-        let kind = (locks > 0).then_some((is_stated, signal.field.is_some()));
-        // If a lock is released, a signal without the release is worse.
-        let is_kept = |lock: &Lock| lock.keys.is_disjoint(&passed);
-        let kind = kind.map(|kind| (signal.is_released || signal.lock.as_ref().is_some_and(is_kept), kind));
-        std::cmp::Reverse((is_asked, locks, kind))
-    });
 }

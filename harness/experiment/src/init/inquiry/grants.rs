@@ -9,6 +9,8 @@ const LINE_DELAY: Nanos = Nanos::millis(1500);
 const LINE_LEAD: Nanos = Nanos::secs(4);
 /// A lock that is held for this long without a renewal is no lock for one job.
 const LASTING: Nanos = Nanos::millis(1200);
+/// Longest lease whose end a trial waits for.
+pub(super) const MAX_LEASE: Nanos = Nanos::secs(300);
 
 /// The time for which one holder had one lock.
 #[derive(Clone, Debug)]

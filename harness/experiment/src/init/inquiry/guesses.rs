@@ -1,17 +1,16 @@
 //! Proposes the signal of an election, and completes them with what its faults have shown.
+use super::clues::{clues, confirmed_clues};
 use super::proof::{TOLERANCE, Timeline};
 use super::recording::{Episode, View};
 use super::shapes::Statements;
 use super::signal::Signal;
-use super::{addresses, correlation, turns};
+use super::step_down::step_down;
+use super::wording::known::{self, CURATOR_STEP_DOWN, CURATOR_SUSPENSION};
+use super::wording::words::{self, Rank};
+use super::{addresses, correlation, ranking, turns};
 use splitbrain_core::deploy::Selector;
 use splitbrain_core::{FaultKind, Name, Nanos};
-use splitbrain_systems::definitions::discovery::known::{self, CURATOR_STEP_DOWN, CURATOR_SUSPENSION};
-use splitbrain_systems::definitions::discovery::step_down;
-use splitbrain_systems::definitions::discovery::words::{self, Rank};
-use splitbrain_systems::definitions::discovery::{Clue, clues, confirmed_clues};
 use splitbrain_systems::definitions::probe::{self, Fact, Probe};
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_GUESSES: usize = 12;
@@ -21,10 +20,7 @@ const MAX_GUESSES: usize = 12;
 pub(super) fn of_known_server(view: View, probes: &[Probe]) -> Option<Vec<Signal>> {
     let mut found = Vec::from_iter(probes.iter().filter_map(|probe| of_probe(probe, view)));
     let lines = (view.lines()).find_map(|(.., line)| known::lines(line).filter(|known| known.is_complete));
-    found.extend(lines.map(|known| Signal {
-        library: Some(known.library.into()),
-        ..Signal::new(known.observe(), Rank::Known)
-    }));
+    found.extend(lines.map(Signal::of_library));
     let answers =
         |probe: &Probe| (view.hosts.iter()).any(|it| view.recording.fact(*it, probe, Fact::Address).is_some());
     let will_log = probes
@@ -40,11 +36,12 @@ pub(super) fn guesses(view: View) -> Vec<Signal> {
     let asked = found.len();
     found.extend(statements.signals());
     let stated = statements.election_patterns();
-    for mut signal in clues(&view.survey(Nanos::ZERO..Nanos::MAX, None))
-        .iter()
-        .filter(|clue| !clue.is_error() && !clue.is_work)
-        .map(of_clue)
-    {
+    let unique = clues(&view.survey(Nanos::ZERO..Nanos::MAX, None)).into_iter();
+    let unique = unique.filter(|clue| !clue.is_error() && !clue.is_work);
+    let mut unique: Vec<Signal> = unique.map(|clue| clue.signal).collect();
+    // A line that loses its rank below still precedes those that never had it.
+    ranking::sort_by_words(&mut unique);
+    for mut signal in unique {
         let is_new =
             |known: &Signal| known.observe.elected.is_none() || known.observe.elected != signal.observe.elected;
         if found.iter().all(is_new) {
@@ -55,7 +52,7 @@ pub(super) fn guesses(view: View) -> Vec<Signal> {
             found.push(signal);
         }
     }
-    found[asked..].sort_by_key(|it| Reverse((it.rank, it.field.is_some(), it.is_released)));
+    ranking::sort_by_words(&mut found[asked..]);
     add_correlated(&mut found, view, &statements, &[]);
     found.truncate(MAX_GUESSES);
     found
@@ -74,7 +71,7 @@ pub(super) fn add_correlated(signals: &mut Vec<Signal>, view: View, statements: 
             None => signals.push(signal),
         }
     }
-    correlation::confirm(signals, view);
+    ranking::sort_by_grants(signals, view);
 }
 
 /// Returns `signal` without the weaknesses that only the faults and the work show.
@@ -155,27 +152,20 @@ fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
         ports.clear();
     }
     signal.field = Some((probe.url(Fact::Role), Selector::default(), probe::LEADER.into()));
-    signal.key.clone_from(&probe.key);
+    signal.observe.key.clone_from(&probe.key);
     (signal.ports, signal.library) = (ports, Some(probe.name.clone()));
     (signal.client.is_some() || signal.observe.is_sampled()).then_some(signal)
-}
-
-fn of_clue(clue: &Clue) -> Signal {
-    let mut signal = Signal::new(clue.observe(), clue.rank);
-    signal.library = clue.library.map(String::from);
-    signal.field = (clue.field()).map(|(url, place, value)| (url.into(), place.clone(), value.into()));
-    signal
 }
 
 /// Adds the epoch that has risen in the first `episode`.
 pub(super) fn add_epochs(signals: &mut [Signal], view: View, episode: &Episode) {
     for found in confirmed_clues(&view.survey(Nanos::ZERO..episode.end, Some(episode))) {
-        let before = found.clue.observe();
+        let before = found.signal.observe;
         for signal in signals.iter_mut().map(|signal| &mut signal.observe) {
             if signal.elected.is_some() && signal.elected == before.elected {
-                signal.elected.clone_from(&found.observe.elected);
+                signal.elected.clone_from(&found.with_epoch.elected);
             } else if signal.is_sampled() && *signal == before {
-                signal.epoch.clone_from(&found.observe.epoch);
+                signal.epoch.clone_from(&found.with_epoch.epoch);
             }
         }
     }

@@ -1,10 +1,10 @@
 //! What the user has said about a program, in flags or in a draft.
 use super::recording::View;
 use super::signal::Signal;
+use super::wording::words::Rank;
 use regex::{Regex, escape};
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::turns::WorkShape;
-use splitbrain_systems::definitions::discovery::words::Rank;
 use splitbrain_systems::definitions::signal::{compile, line_shape};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -15,9 +15,13 @@ const NEAREST: usize = 3;
 /// Pieces of lines or requests, as plain text. A number or `N` stands for any value.
 #[derive(Clone, Debug, Default)]
 pub struct Hints {
+    /// A line or a request that only a leader may send.
     pub work: Option<String>,
+    /// A line or a request that may occur only once for each value.
     pub job: Option<String>,
+    /// The line of a new leader.
     pub elected: Option<String>,
+    /// The line of a leader that steps down.
     pub deposed: Option<String>,
 }
 

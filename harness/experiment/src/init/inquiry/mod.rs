@@ -2,6 +2,7 @@
 //! prove. No function here does input or output.
 mod addresses;
 mod asking;
+mod clues;
 mod correlation;
 mod evidence;
 mod grants;
@@ -9,6 +10,7 @@ mod guesses;
 mod hints;
 mod proof;
 pub mod question;
+mod ranking;
 mod recording;
 #[cfg(test)]
 mod recording_tests;
@@ -17,13 +19,21 @@ mod scheduled;
 mod services;
 mod shapes;
 mod signal;
+mod step_down;
+mod survey;
+#[cfg(test)]
+mod survey_tests;
 mod trial;
 #[cfg(test)]
 mod trial_tests;
 mod turns;
+mod wording;
+mod work;
 
 pub use hints::{Hints, Told};
-pub use result::{Bug, Failover, Finding};
+#[cfg(test)]
+pub use result::Failover;
+pub use result::{Bug, Finding};
 pub use scheduled::TickSurvey;
 pub use services::Member;
 pub use signal::{Signal, Way};

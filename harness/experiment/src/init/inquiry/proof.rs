@@ -2,8 +2,8 @@
 use super::recording::{Episode, View};
 use super::result::Failover;
 use super::signal::{Reign, Signal};
+use super::wording::words::Rank;
 use splitbrain_core::{FaultKind, Name, Nanos};
-use splitbrain_systems::definitions::discovery::words::Rank;
 use splitbrain_systems::definitions::signal::compile;
 use std::ops::Range;
 
@@ -55,9 +55,7 @@ impl<'a> Timeline<'a> {
             let successor = self.successor(episode).filter(|_| episode.target == episode.leader)?;
             Some(Failover {
                 fault: episode.kind,
-                hosts: (episode.leader, successor.host),
                 time: successor.start - episode.start,
-                is_orderly: self.step_down(episode) < successor.start + Nanos::millis(100),
             })
         };
         episodes.iter().filter_map(failover).collect()

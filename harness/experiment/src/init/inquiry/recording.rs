@@ -1,12 +1,12 @@
 //! Collects what the hosts of a surveyed run show.
 use super::grants::{Grant, Grants, Majorities};
+use super::survey::Survey;
 use splitbrain_core::deploy::Sighting;
 use splitbrain_core::machines::UNIT_ENDED_LINE;
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::witness::WitnessReport;
 use splitbrain_core::writes::SampledRequest;
 use splitbrain_core::{Body, Event, FaultKind, Kind, Name, Nanos};
-use splitbrain_systems::definitions::discovery::Survey;
 use splitbrain_systems::definitions::probe::{self, Fact, Probe};
 use splitbrain_systems::definitions::signal::line_shape;
 use std::collections::{BTreeMap, BTreeSet};
@@ -209,12 +209,12 @@ impl<'a> View<'a> {
 
     /// Returns the lines and the pages of a period, in which at most the fault of `episode` happens.
     pub fn survey(self, period: Range<Nanos>, episode: Option<&Episode>) -> Survey {
-        let mut survey = Survey::default();
-        survey
-            .sightings
-            .extend(self.hosts.iter().map(|host| (*host, Vec::new())));
-        survey.fault = episode.map(|episode| (episode.start, episode.leader));
-        survey.healed = episode.map(|episode| episode.healed);
+        let mut survey = Survey {
+            sightings: self.hosts.iter().map(|host| (*host, Vec::new())).collect(),
+            fault: episode.map(|episode| (episode.start, episode.leader)),
+            healed: episode.map(|episode| episode.healed),
+            exited: None,
+        };
         for (time, host, entry) in self.entries().filter(|(time, ..)| period.contains(time)) {
             match entry {
                 Some(Sighting::Field { url, .. }) if url.starts_with(probe::SCHEME) => {}

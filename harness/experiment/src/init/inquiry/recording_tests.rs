@@ -46,7 +46,7 @@ fn result(file: &Path) -> String {
     let found = Discovery::judged(finding, &draft, &draft, &events);
     let mut text = found.plan_text(&draft, Path::new(""));
     assert!(
-        found.signal.is_none() || found.is_complete(),
+        !found.has_signal() || found.is_complete(),
         "{file:?}: {:?}\n{text}",
         found.verdict
     );

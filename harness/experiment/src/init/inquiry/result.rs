@@ -68,10 +68,6 @@ pub struct Bug {
 pub struct Failover {
     /// Fault of the old leader.
     pub fault: FaultKind,
-    /// The old leader and its successor.
-    pub hosts: (Name, Name),
     /// Time from the fault to the election of the successor.
     pub time: Nanos,
-    /// Whether the old leader had stepped down by then.
-    pub is_orderly: bool,
 }

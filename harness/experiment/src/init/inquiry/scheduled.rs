@@ -1,17 +1,18 @@
 //! Finds the job of a schedule: a line that follows each tick, and appears at no other time.
 use super::hints::{self, Told};
+use super::ranking;
 use super::result::Finding;
 use super::services::Member;
 use super::signal::Signal;
+use super::wording::message::message;
+use super::wording::phrases::Phrase;
+use super::wording::words::{self, Rank};
 use regex::Regex;
 use splitbrain_core::calendar::TickStep;
 use splitbrain_core::deploy::Sighting;
 use splitbrain_core::shape::has_key_group;
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Body, Event, Name, Nanos};
-use splitbrain_systems::definitions::discovery::message::message;
-use splitbrain_systems::definitions::discovery::phrases::Phrase;
-use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::collections::BTreeSet;
 
 const TICKS: usize = 3;
@@ -128,12 +129,7 @@ impl TickSurvey {
         let (mut starts, shared): (Vec<_>, Vec<_>) = (starts
             .extract_if(.., |(_, lines)| lines.iter().all(|it| it.delay < DELAY)))
         .partition(|(_, lines)| named.is_some() || lines.len() == TICKS);
-        starts.sort_by_cached_key(|(_, lines)| {
-            (
-                words::is_about_election(&says(lines)) || words::names_skip(&says(lines)),
-                words::names_end(&says(lines)),
-            )
-        });
+        ranking::sort_jobs(&mut starts, |(_, lines)| says(lines));
         let others = starts.iter().skip(1).chain(&shared).take(MAX_OTHERS);
         let mut finding = Finding {
             is_selected: true,
@@ -161,12 +157,13 @@ impl TickSurvey {
                 && runs.iter().all(follows)
                 && words::names_end(&says(lines))
         };
-        let mut signal = Signal::of_jobs(job.clone(), Rank::Related);
+        let mut signal = Signal::default();
+        signal.observe.job = Some(job.clone());
         let end = statements
             .iter()
             .find(|(_, lines)| has_key_group(job) == self.is_frequent && ends_job(lines));
-        signal.finished = end.map(|(pattern, _)| pattern.clone());
-        let others = others.filter(|(it, lines)| lines.len() == TICKS && Some(it) != signal.finished.as_ref());
+        signal.observe.finished = end.map(|(pattern, _)| pattern.clone());
+        let others = others.filter(|(it, lines)| lines.len() == TICKS && Some(it) != signal.observe.finished.as_ref());
         finding
             .notes
             .extend(others.map(|(it, _)| format!("'{it}' also followed each tick. --job selects another line.")));
@@ -209,7 +206,7 @@ mod tests {
             ..TickSurvey::default()
         };
         let signal = survey.finding(&[], &Told::default()).proven.pop()?;
-        Some((signal.job, signal.finished))
+        Some((signal.observe.job, signal.observe.finished))
     }
 
     #[test]

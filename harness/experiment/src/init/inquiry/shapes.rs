@@ -2,12 +2,12 @@
 use super::proof::{TOLERANCE, Timeline};
 use super::recording::View;
 use super::signal::Signal;
+use super::wording::known;
+use super::wording::message::{message, message_field};
+use super::wording::phrases::Phrase;
+use super::wording::words::{self, Rank};
 use regex::{Regex, escape};
 use splitbrain_core::{Name, Nanos};
-use splitbrain_systems::definitions::discovery::known;
-use splitbrain_systems::definitions::discovery::message::{message, message_field};
-use splitbrain_systems::definitions::discovery::phrases::Phrase;
-use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

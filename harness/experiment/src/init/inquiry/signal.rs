@@ -1,29 +1,19 @@
 //! A possible signal of a service, and the reigns that it shows in a recording.
 use super::recording::View;
-use splitbrain_core::deploy::{KeySelector, Observe, Selector, Sighting, SignalKey};
+use super::wording::known::{self, KnownLines};
+use super::wording::words::{Rank, rank_election};
+use splitbrain_core::deploy::{Observe, Selector, Sighting, SignalKey, has_group};
 use splitbrain_core::turns::WorkShape;
+use splitbrain_core::writes::WritePatterns;
 use splitbrain_core::{Name, Nanos};
-use splitbrain_systems::definitions::discovery::known;
-use splitbrain_systems::definitions::discovery::words::{Rank, rank_election};
 use splitbrain_systems::definitions::signal::LinePatterns;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 /// The keys of a plan with which a run sees who leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signal {
     /// The table `observe`.
     pub observe: Observe,
-    /// The key `job` of this table.
-    pub job: Option<String>,
-    /// The key `finished` of this table.
-    pub finished: Option<String>,
-    /// The key `writes` of this table.
-    pub writes: Vec<String>,
-    /// The key `address` of this table.
-    pub address: Option<IpAddr>,
-    /// The key `key` of this table.
-    pub key: Option<KeySelector>,
     /// Number of replicas that lead at once.
     pub holders: usize,
     /// URL for `[deploy.client]`, which then replaces the table `observe`.
@@ -43,12 +33,10 @@ pub struct Signal {
     pub field: Option<(String, Selector, String)>,
 }
 
-/// The keys of a plan for work without a leader.
+/// The keys of `[deploy]` for work without a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Way {
     pub shape: WorkShape,
-    pub begins: Option<String>,
-    pub started: Option<String>,
     pub period: Option<Nanos>,
     pub timeout: Nanos,
     /// Whether a run could show a flaw without an invariant.
@@ -120,15 +108,17 @@ impl Replay {
     }
 }
 
+impl Default for Signal {
+    /// Returns a signal without an election, to which work or a job can be added.
+    fn default() -> Signal {
+        Signal::new(Observe::default(), Rank::Related)
+    }
+}
+
 impl Signal {
     pub(super) fn new(observe: Observe, rank: Rank) -> Signal {
         Signal {
             observe,
-            job: None,
-            finished: None,
-            writes: Vec::new(),
-            address: None,
-            key: None,
             holders: 1,
             client: None,
             ports: BTreeMap::new(),
@@ -147,16 +137,27 @@ impl Signal {
         Signal::new(observe, rank)
     }
 
-    pub(super) fn of_jobs(job: String, rank: Rank) -> Signal {
+    pub(super) fn of_library(known: &KnownLines) -> Signal {
         Signal {
-            job: Some(job),
-            ..Signal::new(Observe::default(), rank)
+            library: Some(known.library.into()),
+            ..Signal::new(known.observe(), Rank::Known)
         }
+    }
+
+    /// Adds a pattern to the key `writes`. A request belongs to the first pattern that it matches, so a job goes first.
+    pub(super) fn add_write(&mut self, pattern: String) {
+        let mut patterns = self.observe.write_patterns().to_vec();
+        let position = if has_group(&pattern, "job") { 0 } else { patterns.len() };
+        patterns.insert(position, pattern);
+        self.observe.writes = Some(match &patterns[..] {
+            [only] => WritePatterns::One(only.clone()),
+            _ => WritePatterns::List(patterns),
+        });
     }
 
     /// Returns `true` if each reign has a key.
     pub fn has_keys(&self) -> bool {
-        self.key.is_some() || self.observe.elected.as_ref().is_some_and(|it| it.contains("(?P<key>"))
+        self.observe.key.is_some() || self.observe.elected.as_ref().is_some_and(|it| it.contains("(?P<key>"))
     }
 
     /// Returns `true` if its own words say that the signal shows a leader.
@@ -183,14 +184,14 @@ impl Signal {
 
     /// Names the signal in a message.
     pub fn describe(&self) -> String {
-        if let Some(address) = self.address {
+        if let Some(address) = self.observe.address {
             return format!("the address {address}");
         }
-        let Observe { elected, work, .. } = &self.observe;
+        let Observe { elected, work, job, .. } = &self.observe;
         match (
             &self.library,
             &self.field,
-            elected.as_ref().or(work.as_ref()).or(self.job.as_ref()),
+            elected.as_ref().or(work.as_ref()).or(job.as_ref()),
         ) {
             (Some(library), ..) => format!("the role that {library} states"),
             (_, Some((url, place, _)), _) => {
@@ -205,7 +206,7 @@ impl Signal {
     pub(super) fn reigns(&self, view: View) -> Vec<Reign> {
         let mut replay = Replay::default();
         match (&self.field, LinePatterns::new(&self.observe)) {
-            (Some(field), _) => replay_field(field, self.key.is_some(), view, &mut replay),
+            (Some(field), _) => replay_field(field, self.observe.key.is_some(), view, &mut replay),
             (_, Ok(patterns)) => self.replay_lines(&patterns, view, &mut replay),
             (_, Err(_)) => {}
         }

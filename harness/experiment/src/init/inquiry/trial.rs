@@ -4,21 +4,22 @@ mod conclusion;
 #[cfg(test)]
 mod replay;
 
-use super::correlation::confirm;
+use super::grants::MAX_LEASE;
 use super::guesses::{add_correlated, add_epochs, add_work, corrected, guesses, of_known_server, with_step_down};
 use super::hints::Told;
 use super::proof::{TOLERANCE, Timeline};
 use super::question::Question;
+use super::ranking;
 use super::recording::{Episode, Recording, View};
 use super::result::{Bug, Finding};
 use super::services::Service;
 use super::shapes::{Statements, TURNS};
 use super::signal::Signal;
 use super::turns::{lacks_release, unrenewed_grants, with_release};
+use super::wording::words::Rank;
 use FaultKind::{Kill, Partition, Pause, Terminate};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::{FaultKind, Name, Nanos};
-use splitbrain_systems::definitions::discovery::words::Rank;
 use splitbrain_systems::definitions::probe::{Kind, Probe};
 use std::collections::VecDeque;
 
@@ -32,8 +33,6 @@ const QUIET_FOR_NONE: Nanos = Nanos::secs(20);
 const CALM: Nanos = Nanos::secs(3);
 /// Time that an old leader gets to show its step-down, and that a better signal gets to move after a worse one.
 const LATE: Nanos = Nanos::secs(10);
-/// Longest lease whose end a trial waits for.
-pub(super) const MAX_LEASE: Nanos = Nanos::secs(300);
 /// Number of hosts that may turn out not to lead.
 const MAX_MISSES: usize = 2;
 
@@ -263,7 +262,7 @@ impl Trial {
         if self.is_told {
             let released = with_release(&self.signals[0], view, &Statements::new(view));
             self.signals = released.map_or(self.signals.clone(), |released| vec![released]);
-            return confirm(&mut self.signals, view);
+            return ranking::sort_by_grants(&mut self.signals, view);
         }
         // A server logs too many different lines to compare them without need.
         self.signals = of_known_server(view, &setting.probes).unwrap_or_else(|| guesses(view));

@@ -223,7 +223,12 @@ fn inquire(program: Program) -> Finding {
 fn keys(program: Program) -> ([String; 4], usize) {
     let finding = inquire(program);
     let best = finding.proven.first().unwrap_or_else(|| panic!("{finding:#?}")).clone();
-    let keys = [best.observe.elected, best.observe.deposed, best.observe.work, best.job];
+    let keys = [
+        best.observe.elected,
+        best.observe.deposed,
+        best.observe.work,
+        best.observe.job,
+    ];
     (keys.map(Option::unwrap_or_default), best.holders)
 }
 

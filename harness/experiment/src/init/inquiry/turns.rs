@@ -8,8 +8,8 @@ use super::proof::{TOLERANCE, Timeline};
 use super::recording::View;
 use super::shapes::Statements;
 use super::signal::{Lock, Reign, Signal};
+use super::wording::words::{self, Rank};
 use splitbrain_core::Nanos;
-use splitbrain_systems::definitions::discovery::words::{self, Rank};
 
 /// The grants of a lock for the start of each replica are closer together than this.
 const MIN_SPAN: Nanos = Nanos::millis(1900);

@@ -1,19 +1,18 @@
 //! Turns an answer into a finding. The answer is taken as true, so behaviour that contradicts it is a bug.
-use super::activity::{Activity, Behaviour};
 use super::list::example_of;
-use super::scene::{Scene, ends_leader};
-use super::tracks::Sample;
-use super::ways;
-use crate::init::inquiry::grants::Grant;
+use crate::init::inquiry::grants::{Grant, MAX_LEASE};
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::recording::Episode;
 use crate::init::inquiry::result::{Bug, Failover, Finding};
 use crate::init::inquiry::signal::{Lock, Signal};
-use crate::init::inquiry::trial::MAX_LEASE;
+use crate::init::inquiry::wording::words::{self, Rank};
+use crate::init::inquiry::work::activity::{Activity, Behaviour};
+use crate::init::inquiry::work::scene::{Scene, ends_leader};
+use crate::init::inquiry::work::tracks::Sample;
+use crate::init::inquiry::work::ways;
 use splitbrain_core::turns::WorkShape;
 use splitbrain_core::witness::LockServer;
 use splitbrain_core::{FaultKind, Nanos};
-use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time between two units of work above which the default recovery bound is too short for a verdict.
@@ -139,9 +138,7 @@ pub(super) fn with_work(
     let fits =
         |it: &&Signal| (it.rank >= Rank::Stated || it.observe.deposed.is_some()) && belongs_to(it, own, capture, scene);
     let kept = base.proven.first().filter(|it| keeps || fits(it));
-    let mut signal = kept
-        .cloned()
-        .unwrap_or_else(|| Signal::new(Default::default(), Rank::Related));
+    let mut signal = kept.cloned().unwrap_or_default();
     let mut finding = base.clone();
     // A line that the trial has guessed must not accuse the program beside the work that was selected.
     if !(keeps && base.has_selected_work) {
@@ -149,23 +146,30 @@ pub(super) fn with_work(
     }
     match (capture, track.is_line) {
         (Capture::Nothing, true) => signal.observe.work = Some(track.regex.as_str().replace("?P<key>", "?:")),
-        (Capture::Nothing, false) => signal.writes.push(track.regex.as_str().replace("?P<key>", "?:")),
-        (Capture::Token(slot), _) => signal.writes.push(track.slots()[slot].token_pattern()),
+        (Capture::Nothing, false) => signal.add_write(track.regex.as_str().replace("?P<key>", "?:")),
+        (Capture::Token(slot), _) => signal.add_write(track.slots()[slot].token_pattern()),
         (Capture::Key(slot), true) => signal.observe.work = Some(track.slots()[slot].regex.to_string()),
-        (Capture::Key(slot), false) => signal.writes.push(track.slots()[slot].regex.to_string()),
+        (Capture::Key(slot), false) => signal.add_write(track.slots()[slot].regex.to_string()),
         (Capture::Job(slot), true) => {
-            (signal.job, signal.finished) = (Some(track.slots()[slot].regex.to_string()), end_of_job(own, slot, all));
+            signal.observe.job = Some(track.slots()[slot].regex.to_string());
+            signal.observe.finished = end_of_job(own, slot, all);
         }
-        (Capture::Job(slot), false) => signal
-            .writes
-            .insert(0, track.slots()[slot].regex.as_str().replace("?P<key>", "?P<job>")),
+        (Capture::Job(slot), false) => {
+            signal.add_write(track.slots()[slot].regex.as_str().replace("?P<key>", "?P<job>"))
+        }
     }
     let takes_turns = shape == Some(WorkShape::Turns) || (own.is_turn && capture == Capture::Nothing);
     if kept.is_none() && takes_turns {
-        let (way, counter) = ways::of_turns(own, all, scene);
-        (signal.way, signal.observe.work) = (Some(way), signal.observe.work.take().or(counter.filter(|_| !is_job)));
-    } else if kept.is_none() && is_job {
-        signal.way = ways::of_start(own, all, scene);
+        let (way, observe) = ways::of_turns(own, all, scene);
+        signal.way = Some(way);
+        signal.observe.begins = observe.begins;
+        signal.observe.work = signal.observe.work.or(observe.work.filter(|_| !is_job));
+    } else if kept.is_none()
+        && is_job
+        && let Some((way, started)) = ways::of_start(own, all, scene)
+    {
+        signal.way = Some(way);
+        signal.observe.started = started;
     }
     if let Some(way) = &signal.way {
         let is_rare = way.period.is_none() && way.shape == WorkShape::Turns && own.period > ways::RARE;
@@ -235,9 +239,7 @@ fn failover(own: &Activity, episode: &Episode) -> Option<Failover> {
     let next = own.successor(episode).filter(|_| episode.target == episode.leader)?;
     Some(Failover {
         fault: episode.kind,
-        hosts: (episode.leader, next.host),
         time: next.time - episode.start,
-        is_orderly: true,
     })
 }
 

@@ -1,14 +1,14 @@
 //! Selects the few choices of a question, and describes them.
-use super::activity::{Activity, Behaviour};
-use super::scene::Scene;
-use super::values::{Meaning, Values, bare};
-use super::ways::is_at_start;
 use crate::init::inquiry::addresses;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::question::{Choice, Lanes, Question, Source, Value};
 use crate::init::inquiry::signal::Signal;
+use crate::init::inquiry::wording::words::{self, Rank};
+use crate::init::inquiry::work::activity::{Activity, Behaviour};
+use crate::init::inquiry::work::scene::Scene;
+use crate::init::inquiry::work::values::{Meaning, Values, bare};
+use crate::init::inquiry::work::ways::is_at_start;
 use splitbrain_core::{Name, Nanos};
-use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::collections::BTreeSet;
 
 const MAX_CHOICES: usize = 8;
@@ -157,7 +157,7 @@ pub(super) fn example_of(signal: &Signal, scene: Scene) -> String {
     let line = regex.and_then(|regex| scene.view.lines().find(|it| regex.is_match(it.2)));
     match (line, &signal.field) {
         (Some((.., line)), _) => line.into(),
-        (_, Some((.., value))) if signal.address.is_none() => format!("{} is {value}", signal.describe()),
+        (_, Some((.., value))) if signal.observe.address.is_none() => format!("{} is {value}", signal.describe()),
         _ => signal.describe(),
     }
 }

@@ -1,42 +1,36 @@
 //! Finds what only one replica of an application does, and lets the user decide.
 //!
-//! All work and all jobs come from one ranking. The first fault waits until an activity has shown its rhythm. If the
-//! program also shows an election, the [`Trial`] chooses the faults that prove it, and goes on while the user reads the
-//! question. Otherwise, one kill is the only fault. Turns need none.
-mod activity;
+//! The list and the automatic choice follow [`ranking`]. The first fault waits until an activity has shown its rhythm.
+//! If the program also shows an election, the [`Trial`] chooses the faults that prove it, and goes on while the user
+//! reads the question. Otherwise, one kill is the only fault. Turns need none.
 mod answer;
 mod list;
 mod outcome;
-mod ranking;
 #[cfg(test)]
 mod replay;
-mod scene;
-mod slots;
-mod stems;
 #[cfg(test)]
 mod tests;
-mod tracks;
-mod values;
-mod ways;
 mod wishes;
 
+use super::grants::MAX_LEASE;
 use super::guesses::of_known_server;
 use super::proof::Timeline;
+use super::ranking;
 use super::recording::{Episode, Recording, View};
 use super::result::Finding;
 use super::signal::Signal;
-use super::trial::{MAX_LEASE, Setting, Step, Trial};
+use super::trial::{Setting, Step, Trial};
 use super::turns::{lacks_release, unrenewed_grants};
-use activity::{Activity, Behaviour};
+use super::wording::words::Rank;
+use super::work::activity::{Activity, Behaviour};
+use super::work::scene::Scene;
+use super::work::tracks::Tracks;
+use super::work::ways;
 use list::List;
 use outcome::Outcome;
-use ranking::ranked;
-use scene::Scene;
 use splitbrain_core::turns::WorkShape;
 use splitbrain_core::{FaultKind, Nanos};
-use splitbrain_systems::definitions::discovery::words::Rank;
 use splitbrain_systems::definitions::probe::Kind;
-use tracks::Tracks;
 use wishes::{Wish, wishes};
 
 /// Time between two rankings.
@@ -141,7 +135,7 @@ impl Asking {
 
     /// Returns the patterns of the lines that can be work, the best one first.
     fn lines_of_work(&self, trial: &Trial, view: View) -> Vec<String> {
-        let all = ranked(self.scene(trial, view)).into_iter();
+        let all = ranking::activities(self.scene(trial, view)).into_iter();
         let lines = all.filter(|it| it.track.is_line && !it.track.is_told && !it.is_locking && !it.is_error);
         let plain = lines.filter(|it| it.track.regex.captures_len() == 1 && it.samples.len() > 2);
         plain.take(MAX_LINES).map(|it| it.track.regex.to_string()).collect()
@@ -154,7 +148,7 @@ impl Asking {
         self.tracks.update(view);
         let list = self.list.take();
         let scene = self.scene(trial, view);
-        let all = &ranked(scene);
+        let all = &ranking::activities(scene);
         let list = list.unwrap_or_else(|| List::new(&trial.service.name, all, &signals, scene));
         Outcome { scene, all, setting }.complete(tried, list, &self.wishes)
     }
@@ -182,7 +176,7 @@ impl Asking {
             episodes: &[],
             tracks,
         };
-        let all = ranked(scene);
+        let all = ranking::activities(scene);
         let mut ongoing = all
             .iter()
             .filter(|it| it.behaviour != Behaviour::Passing && !it.is_error);
@@ -251,7 +245,7 @@ impl Asking {
     fn follow(&mut self, trial: &Trial, view: View, setting: &Setting, steps: &mut Vec<Step>) {
         let (scene, now) = (self.scene(trial, view), view.now());
         let Some(first) = scene.episodes.first() else { return };
-        let all = ranked(scene);
+        let all = ranking::activities(scene);
         let own = all.iter().find(|it| Some(it.id) == self.followed);
         let is_over = own.is_none_or(|own| has_failed_over(own, &all, first, scene, setting.patience));
         let is_due = match own {

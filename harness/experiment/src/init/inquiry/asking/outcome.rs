@@ -1,17 +1,17 @@
 //! Completes the finding of a service with the result of each answer, and selects one if nobody answers.
-use super::activity::{Activity, Behaviour};
 use super::answer::{Capture, belongs_to, bug_of_election, missed_step_down, with_election, with_work};
 use super::list::{List, Subject, is_election};
-use super::scene::Scene;
-use super::values::{Meaning, Values};
-use super::ways::is_at_start;
 use super::wishes::Wish;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::question::Pick;
 use crate::init::inquiry::result::Finding;
 use crate::init::inquiry::signal::Signal;
 use crate::init::inquiry::trial::Setting;
-use splitbrain_systems::definitions::discovery::words::Rank;
+use crate::init::inquiry::wording::words::Rank;
+use crate::init::inquiry::work::activity::{Activity, Behaviour};
+use crate::init::inquiry::work::scene::Scene;
+use crate::init::inquiry::work::values::{Meaning, Values};
+use crate::init::inquiry::work::ways::is_at_start;
 
 const MAX_PROPOSALS: usize = 3;
 

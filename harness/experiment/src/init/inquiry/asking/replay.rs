@@ -1,5 +1,6 @@
 //! Lets the inquiry of a service follow the faults of a recorded run, instead of choosing them.
-use super::{Asking, Course, best_work, has_trial, ranked, turn_of_work};
+use super::{Asking, Course, best_work, has_trial, turn_of_work};
+use crate::init::inquiry::ranking;
 use crate::init::inquiry::recording::{Episode, Recording, View};
 use crate::init::inquiry::result::Finding;
 use crate::init::inquiry::trial::{Setting, Step, Trial};
@@ -23,7 +24,7 @@ impl Asking {
         self.tracks.update(view);
         if let Course::Watching = self.course {
             trial.guess(view, setting);
-            let all = ranked(self.scene(trial, view));
+            let all = ranking::activities(self.scene(trial, view));
             let is_tried = has_trial(trial, best_work(&all), view, setting);
             let has_activity =
                 best_work(&all).is_some() || trial.signals().is_empty() || !recording.requests.is_empty();

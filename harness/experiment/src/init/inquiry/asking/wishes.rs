@@ -1,10 +1,10 @@
 //! Finds the activities that the hints and the draft name.
-use super::activity::{Activity, Behaviour};
-use super::scene::Scene;
-use super::tracks::Tracks;
-use super::values::{Meaning, Values};
-use super::ways::is_at_start;
 use crate::init::inquiry::hints::{Told, pattern};
+use crate::init::inquiry::work::activity::{Activity, Behaviour};
+use crate::init::inquiry::work::scene::Scene;
+use crate::init::inquiry::work::tracks::Tracks;
+use crate::init::inquiry::work::values::{Meaning, Values};
+use crate::init::inquiry::work::ways::is_at_start;
 use regex::Regex;
 
 /// Work or a job that the user has named.

@@ -2,16 +2,16 @@
 use super::{Setting, Trial};
 use crate::init::inquiry::grants::Grant;
 use crate::init::inquiry::proof::Timeline;
+use crate::init::inquiry::ranking;
 use crate::init::inquiry::recording::{Episode, View};
 use crate::init::inquiry::result::Finding;
 use crate::init::inquiry::signal::Signal;
+use crate::init::inquiry::wording::words::{self, Rank};
 use splitbrain_core::FaultKind::Partition;
 use splitbrain_core::Name;
 use splitbrain_core::witness::LockServer;
-use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use splitbrain_systems::definitions::probe::{Fact, Probe};
 use splitbrain_systems::definitions::signal::line_shape;
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Trial {
@@ -38,7 +38,7 @@ impl Trial {
             ))
         };
         let mut dropped = std::mem::take(&mut self.dropped);
-        dropped.sort_by_key(|(signal, _)| Reverse((signal.rank, signal.reigns(view).len())));
+        ranking::sort_dropped(&mut dropped, view);
         let reigns = proven.first().map(|best| best.reigns(view)).unwrap_or_default();
         let ended_itself = |episode: &Episode| {
             let mut ends = view

@@ -152,7 +152,7 @@ fn a_hint_marks_the_job_and_shows_the_nearest_text_if_it_is_wrong() {
         "77"
     );
     let seen = inquire(work("invioces"), "", invoices);
-    assert!(seen.discovery.signal.is_none() && !seen.discovery.answers().is_empty());
+    assert!(!seen.discovery.has_signal() && !seen.discovery.answers().is_empty());
     assert!(
         seen.text.contains("The nearest ones:\n#   INSERT INTO invoices"),
         "{}",
@@ -187,7 +187,7 @@ fn behaviour_that_contradicts_the_user_is_a_bug() {
             seen.text
         );
         assert!(
-            seen.discovery.signal.is_some() && !seen.text.contains("promises"),
+            seen.discovery.has_signal() && !seen.text.contains("promises"),
             "{}",
             seen.text
         );
@@ -351,7 +351,10 @@ fn a_number_that_grows_with_the_takeover_is_offered_as_the_token() {
             .filter(|(pick, _)| (pick.choice, pick.value) == (1, 1));
         if let Some((_, answer)) = answers.next().filter(|_| is_offered) {
             let row = "INSERT INTO invoices (fence) VALUES ('17')";
-            assert_eq!(captured(&answer.finding.proven[0].writes[0], "token", row), "17");
+            assert_eq!(
+                captured(&answer.finding.proven[0].observe.write_patterns()[0], "token", row),
+                "17"
+            );
             assert_eq!(answer.verdict().unwrap().validity, Validity::Valid);
         }
     }
@@ -380,7 +383,8 @@ fn an_address_that_moves_is_a_choice() {
         .iter()
         .find(|(pick, _)| pick.choice == choice.number)
         .unwrap();
-    assert!(answer.signal_text().contains("address = \"10.9.0.99\""));
+    let draft = Plan::new("candidate", splitbrain_core::Environment::Local);
+    assert!(answer.signal_text(&draft).contains("address = \"10.9.0.99\""));
 }
 
 #[test]

@@ -19,7 +19,7 @@ static PROBE_ANSWER: LazyLock<Regex> =
     LazyLock::new(|| regex(r#"\bGET "?/|code (40\d|501), message|" 40\d |Not Found: /|(?i:invalid http)"#));
 
 /// One line, or one request with its answer.
-pub(super) struct Sample {
+pub struct Sample {
     pub time: Nanos,
     pub host: Name,
     pub text: String,
@@ -28,12 +28,12 @@ pub(super) struct Sample {
     pub change: Option<WriteChange>,
 }
 
-pub(super) struct Hit {
+pub struct Hit {
     pub sample: Arc<Sample>,
     values: OnceCell<Vec<Option<String>>>,
 }
 
-pub(super) struct Track {
+pub struct Track {
     pub regex: Regex,
     pub is_line: bool,
     /// Whether the pattern is wider or narrower than one statement.
@@ -98,7 +98,7 @@ impl Track {
 }
 
 #[derive(Default)]
-pub(super) struct Tracks {
+pub struct Tracks {
     pub samples: Vec<Arc<Sample>>,
     /// A track keeps its position.
     pub all: Vec<Track>,

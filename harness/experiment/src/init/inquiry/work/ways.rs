@@ -5,18 +5,19 @@ use super::scene::Scene;
 use super::tracks::Sample;
 use super::values::Meaning;
 use crate::init::inquiry::correlation::contains_word;
+use crate::init::inquiry::grants::MAX_LEASE;
 use crate::init::inquiry::recording::View;
 use crate::init::inquiry::signal::Way;
-use crate::init::inquiry::trial::MAX_LEASE;
 use regex::escape;
+use splitbrain_core::deploy::Observe;
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::turns::{DONE_LINE, WorkShape};
 use splitbrain_core::{Name, Nanos};
 
 /// Failure timeout of a lock whose server states no lease.
-pub(super) const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
+pub const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
 /// Turns with longer gaps are seen too seldom to show that the replicas alternate.
-pub(super) const RARE: Nanos = Nanos::secs(5);
+pub const RARE: Nanos = Nanos::secs(5);
 /// The gaps of faster turns depend on the load of the machine.
 const MIN_PERIOD: Nanos = Nanos::secs(2);
 
@@ -36,7 +37,7 @@ fn surroundings(turn: Turn, own: &Activity) -> std::ops::RangeInclusive<Nanos> {
 }
 
 /// Returns `true` if the replicas take a lock anew for each repetition of `own`.
-pub(super) fn takes_turns(own: &Activity, all: &[Activity], scene: Scene) -> bool {
+pub fn takes_turns(own: &Activity, all: &[Activity], scene: Scene) -> bool {
     let is_work = !own.is_locking && !own.is_error && own.behaviour != Behaviour::Passing;
     let has_value = own.proposed_value(all, scene).is_some();
     if is_work && scene.tracks.are_turns {
@@ -83,7 +84,7 @@ fn period(turns: &[Turn], own: &Activity) -> Option<Nanos> {
 }
 
 /// Returns `true` if the turns have been watched for long enough to tell their period.
-pub(super) fn is_settled(own: &Activity, scene: Scene) -> bool {
+pub fn is_settled(own: &Activity, scene: Scene) -> bool {
     let turns = turns(own, scene);
     let has_ended = turns
         .last()
@@ -95,7 +96,7 @@ pub(super) fn is_settled(own: &Activity, scene: Scene) -> bool {
 }
 
 /// Returns `true` if a lock may be that of a rare turn, whose end or whose repetition is still to come.
-pub(super) fn may_recur(all: &[Activity], scene: Scene) -> bool {
+pub fn may_recur(all: &[Activity], scene: Scene) -> bool {
     let has_work = |from: Nanos, to: Nanos| {
         let writes = all.iter().filter(|it| !it.is_locking && !it.track.is_line);
         writes
@@ -164,8 +165,9 @@ fn is_contested(turns: &[Turn], own: &Activity, scene: Scene) -> bool {
     })
 }
 
-/// Returns the keys for turns of `own`, and the line that counts them if one turn repeats the work.
-pub(super) fn of_turns(own: &Activity, all: &[Activity], scene: Scene) -> (Way, Option<String>) {
+/// Returns the keys for turns of `own`. The table has `begins`, and in `work` the line that counts the turns if one
+/// turn repeats the work.
+pub fn of_turns(own: &Activity, all: &[Activity], scene: Scene) -> (Way, Observe) {
     let turns = turns(own, scene);
     let lines = lines_of_turns(&turns, own, all, scene);
     let (repeats, first_line) = (turns.iter().any(|it| it.len() > 1), lines.iter().rfind(|it| it.1));
@@ -180,16 +182,22 @@ pub(super) fn of_turns(own: &Activity, all: &[Activity], scene: Scene) -> (Way, 
     let way = Way {
         shape: WorkShape::Turns,
         can_fail: begins.is_some() || period.is_some() || lease.is_some(),
-        begins,
-        started: None,
         period,
         timeout: lease.unwrap_or(unstated),
     };
-    (way, counter.filter(|_| period.is_some()).map(|it| it.0.clone()))
+    let work = counter.filter(|_| period.is_some()).map(|(pattern, _)| pattern.clone());
+    (
+        way,
+        Observe {
+            begins,
+            work,
+            ..Observe::default()
+        },
+    )
 }
 
 /// Returns `true` if each replica has exited with 0, and its last requests have had the time to be reported.
-pub(super) fn have_all_finished(view: View) -> bool {
+pub fn have_all_finished(view: View) -> bool {
     let has_finished = |host: &Name| {
         (view.lines()).any(|(time, own, line)| own == *host && line == DONE_LINE && view.now() > time + RARE)
     };
@@ -197,7 +205,7 @@ pub(super) fn have_all_finished(view: View) -> bool {
 }
 
 /// Returns `true` if `own` adds some jobs at the start, in a program that has a lock.
-pub(super) fn is_at_start(own: &Activity, all: &[Activity], scene: Scene) -> bool {
+pub fn is_at_start(own: &Activity, all: &[Activity], scene: Scene) -> bool {
     let has_jobs = own
         .values
         .first()
@@ -206,8 +214,9 @@ pub(super) fn is_at_start(own: &Activity, all: &[Activity], scene: Scene) -> boo
     has_jobs && has_lock && own.track.adds() && !own.is_locking && of_start(own, all, scene).is_some()
 }
 
-/// Returns the keys for work that has ended, if each replica has then logged the end of its start.
-pub(super) fn of_start(own: &Activity, all: &[Activity], scene: Scene) -> Option<Way> {
+/// Returns the keys for work that has ended, and the key `started`, if each replica has then logged the end of its
+/// start.
+pub fn of_start(own: &Activity, all: &[Activity], scene: Scene) -> Option<(Way, Option<String>)> {
     let first = own
         .calm(scene)
         .first()
@@ -231,12 +240,12 @@ pub(super) fn of_start(own: &Activity, all: &[Activity], scene: Scene) -> Option
     let last = plain
         .filter(ends_start)
         .max_by_key(|it| it.calm(scene).last().map(|it| it.time))?;
-    Some(Way {
+    let way = Way {
         shape: WorkShape::Once,
-        begins: None,
-        started: (last.track.example() != DONE_LINE).then(|| last.track.regex.to_string()),
         period: None,
         timeout: USUAL_TIMEOUT,
         can_fail: true,
-    })
+    };
+    let started = (last.track.example() != DONE_LINE).then(|| last.track.regex.to_string());
+    Some((way, started))
 }

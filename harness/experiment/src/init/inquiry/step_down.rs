@@ -1,11 +1,11 @@
 //! Finds the line that a leader logs when it steps down, in a run that has cut the leader off or paused it.
-use super::known;
-use super::phrases::Phrase;
 use super::survey::Survey;
-use super::words::{Rank, rank_election, rank_step_down, stops};
-use crate::definitions::signal::line_shape;
+use super::wording::known;
+use super::wording::phrases::Phrase;
+use super::wording::words::{Rank, rank_election, rank_step_down, stops};
 use regex::Regex;
 use splitbrain_core::Nanos;
+use splitbrain_systems::definitions::signal::line_shape;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -16,7 +16,7 @@ static TRACEBACK: LazyLock<Regex> = LazyLock::new(|| {
 
 /// A line with which the old leader has stepped down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StepDown {
+pub(super) struct StepDown {
     /// Value for the key `deposed`.
     pub pattern: String,
     /// Time of the line.
@@ -27,7 +27,7 @@ pub struct StepDown {
 
 /// Returns the best line that the old leader has logged since the fault, and never while it led. `elected` is the
 /// pattern of its election.
-pub fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
+pub(super) fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
     let ((start, leader), elected) = (survey.fault?, Regex::new(elected).ok()?);
     let before = survey.lines(leader, Nanos::ZERO..start).map(|(_, line)| line);
     let while_leading = Vec::from_iter(before.skip_while(|line| !elected.is_match(line)));

@@ -6,19 +6,19 @@ use splitbrain_core::{FaultKind, Name, Nanos};
 use std::ops::Range;
 
 #[derive(Clone, Copy)]
-pub(super) struct Scene<'a> {
+pub struct Scene<'a> {
     pub view: View<'a>,
     pub episodes: &'a [Episode],
     pub tracks: &'a Tracks,
 }
 
 /// Returns `true` if the fault ends the program of the leader.
-pub(super) fn ends_leader(episode: &Episode) -> bool {
+pub fn ends_leader(episode: &Episode) -> bool {
     matches!(episode.kind, FaultKind::Kill | FaultKind::Terminate) && episode.target == episode.leader
 }
 
 /// Returns the start that the locks of all jobs or shards share.
-pub(super) fn family(key: &str) -> &str {
+pub fn family(key: &str) -> &str {
     key.split(|c: char| c.is_ascii_digit()).next().unwrap_or(key)
 }
 

@@ -1,9 +1,9 @@
 //! Finds the places of the values in a line or a request, and writes a pattern that captures each one.
 use super::stems::regex;
 use crate::init::inquiry::shapes::TIME;
+use crate::init::inquiry::wording::message::message;
+use crate::init::inquiry::wording::tokens::without_tokens;
 use regex::{Match, Regex, escape};
-use splitbrain_systems::definitions::discovery::message::message;
-use splitbrain_systems::definitions::discovery::tokens::without_tokens;
 use std::sync::LazyLock;
 
 pub(super) const VALUE: &str = r"[\w.@-]+";
@@ -19,7 +19,7 @@ static SPACES: LazyLock<Regex> = LazyLock::new(|| regex(" +"));
 static COLUMNS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^insert [^(]*?(?:\(([^)]*)\) ?)?(values ?\()"));
 
 /// The place of a value.
-pub(super) struct Slot {
+pub struct Slot {
     pub name: String,
     /// Matches the statement, and captures the value in the group `key`.
     pub regex: Regex,

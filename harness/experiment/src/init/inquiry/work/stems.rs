@@ -1,10 +1,10 @@
 //! Derives patterns from one line or request. A *stem* matches the same statement with other values.
 use crate::init::inquiry::shapes::TIME;
+use crate::init::inquiry::wording::message::{message, message_field};
+use crate::init::inquiry::wording::phrases::Phrase;
+use crate::init::inquiry::wording::tokens::{tokens, without_tokens};
 use regex::{Regex, escape};
 use splitbrain_core::writes::{SampledRequest, WriteProtocol};
-use splitbrain_systems::definitions::discovery::message::{message, message_field};
-use splitbrain_systems::definitions::discovery::phrases::Phrase;
-use splitbrain_systems::definitions::discovery::tokens::{tokens, without_tokens};
 use std::sync::LazyLock;
 
 pub(super) fn regex(pattern: &str) -> Regex {

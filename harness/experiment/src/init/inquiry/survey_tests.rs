@@ -1,12 +1,19 @@
-use super::*;
+//! Tests the clues and the step-down that one fault shows.
+use super::clues::{clues, confirmed_clues};
+use super::ranking;
+use super::signal::Signal;
+use super::step_down::step_down;
+use super::survey::Survey;
 use splitbrain_core::deploy::{Observe, Selector, Sighting};
 use splitbrain_core::{Name, Nanos};
 
 /// Creates a survey in which `c1` has a fault at 10 s. Each entry has a time in seconds, a host and a sighting.
 fn survey(entries: impl IntoIterator<Item = (u64, &'static str, Sighting)>) -> Survey {
     let name = |text: &str| text.parse::<Name>().unwrap();
-    let mut survey = Survey::default();
-    survey.fault = Some((Nanos::secs(10), name("c1")));
+    let mut survey = Survey {
+        fault: Some((Nanos::secs(10), name("c1"))),
+        ..Survey::default()
+    };
     let started = ["c1", "c2", "c3"].map(|host| (0, host, line("INFO waiting for the lease")));
     for (time, host, sighting) in started.into_iter().chain(entries) {
         (survey.sightings.entry(name(host)).or_default()).push((Nanos::secs(time), sighting));
@@ -32,7 +39,15 @@ fn table(text: &str) -> Observe {
 }
 
 fn confirmed(survey: &Survey) -> Vec<Observe> {
-    confirmed_clues(survey).into_iter().map(|found| found.observe).collect()
+    let found = confirmed_clues(survey).into_iter();
+    let mut signals: Vec<Signal> = found
+        .map(|found| Signal {
+            observe: found.with_epoch,
+            ..found.signal
+        })
+        .collect();
+    ranking::sort_by_words(&mut signals);
+    signals.into_iter().map(|signal| signal.observe).collect()
 }
 
 #[test]
@@ -111,15 +126,18 @@ fn a_field_is_preferred_and_has_its_epoch() {
 fn the_line_of_client_go_brings_its_step_down() {
     let text = r#"leaderelection.go:271] "Successfully acquired lease" lock="default/x""#;
     let found = confirmed_clues(&survey([(1, "c1", line(text)), (11, "c2", line(text))]));
-    assert_eq!(found[0].clue.library, Some("client-go"));
-    assert_eq!(found[0].observe.deposed.as_deref(), Some("(?i)failed to renew lease"));
+    assert_eq!(found[0].signal.library.as_deref(), Some("client-go"));
+    assert_eq!(
+        found[0].with_epoch.deposed.as_deref(),
+        Some("(?i)failed to renew lease")
+    );
 }
 
 #[test]
 fn the_line_of_mongodb_needs_no_term() {
     let text = r#"{"id":21331,"msg":"Transition to primary complete; database writes are now permitted"}"#;
     let found = confirmed(&survey([(1, "c1", line(text)), (11, "c2", line(text))]));
-    let patterns = crate::definitions::signal::LinePatterns::new(&found[0]).unwrap();
+    let patterns = splitbrain_systems::definitions::signal::LinePatterns::new(&found[0]).unwrap();
     let epoch = |attributes: &str| {
         patterns
             .read(&format!("{text}{attributes}"))

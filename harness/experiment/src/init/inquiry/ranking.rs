@@ -1,15 +1,61 @@
-//! Ranks the tracks by how the replicas share them. Words only break ties.
+//! Orders all candidates for a plan, the best one first. The trial, the list of the question and the automatic choice
+//! take them in this order. Each sort is stable.
 //!
-//! The program can have a bug. What has occurred twice therefore comes first, and what cannot occur twice comes late.
-use super::activity::{Activity, Behaviour, READS};
-use super::scene::{Scene, family};
-use super::tracks::Sample;
-use super::ways::takes_turns;
-use splitbrain_systems::definitions::discovery::words;
+//! - Signals of an election: by the grants of the lock server, and then by their words.
+//! - Work: by how the replicas share it. Words only break ties.
+//! - Jobs of a schedule: by their words.
+use super::correlation::lock_of;
+use super::recording::View;
+use super::signal::{Lock, Signal};
+use super::wording::words::{self, Rank};
+use super::work::activity::{Activity, Behaviour, READS};
+use super::work::scene::{Scene, family};
+use super::work::tracks::Sample;
+use super::work::ways::takes_turns;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// Number of jobs that are compared between two activities.
 const COMPARED: usize = 5;
+
+/// Orders signals by their words. A field is better than a line of the same rank, because it also shows the step-down.
+pub(super) fn sort_by_words(signals: &mut [Signal]) {
+    signals.sort_by_key(|signal| Reverse((signal.rank, signal.field.is_some(), signal.is_released)));
+}
+
+/// Sets the lock of each signal, and orders them by what the server confirms: all of its locks, then one, then none.
+pub(super) fn sort_by_grants(signals: &mut [Signal], view: View) {
+    for signal in signals.iter_mut() {
+        signal.lock = lock_of(signal, view);
+    }
+    let released = signals.iter().filter(|it| it.is_released);
+    let passed = BTreeSet::from_iter(released.flat_map(|it| &it.lock).flat_map(|lock| lock.keys.clone()));
+    signals.sort_by_key(|signal| {
+        let is_asked = signal.library.is_some() && signal.field.is_some();
+        let is_stated = signal.rank >= Rank::Stated;
+        let locks = signal.lock.as_ref().map_or(0, |lock| lock.keys.len().min(2));
+        let kind = (locks > 0).then_some((is_stated, signal.field.is_some()));
+        // If a lock is released, a signal without the release is worse.
+        let is_kept = |lock: &Lock| lock.keys.is_disjoint(&passed);
+        let kind = kind.map(|kind| (signal.is_released || signal.lock.as_ref().is_some_and(is_kept), kind));
+        Reverse((is_asked, locks, kind))
+    });
+}
+
+/// Orders the signals that a trial has dropped, each with its reason.
+pub(super) fn sort_dropped(dropped: &mut [(Signal, String)], view: View) {
+    dropped.sort_by_key(|(signal, _)| Reverse((signal.rank, signal.reigns(view).len())));
+}
+
+/// Orders the statements that follow each tick of a schedule. One about the lock or about a skip is the worst, and one
+/// about the end of the job is the next.
+pub(super) fn sort_jobs<T>(statements: &mut [T], message_of: impl Fn(&T) -> String) {
+    statements.sort_by_cached_key(|statement| {
+        let message = message_of(statement);
+        let is_no_job = words::is_about_election(&message) || words::names_skip(&message);
+        (is_no_job, words::names_end(&message))
+    });
+}
 
 /// Returns `true` if a later line names the same jobs. `own` then creates or begins a job, or counts its attempts. A
 /// correct program repeats these after a crash. A line that says "finished" ends a job instead of replacing its start.
@@ -37,7 +83,9 @@ fn is_attempt(own: &Activity, all: &[Activity]) -> bool {
 }
 
 /// Returns all activities, the best one first.
-pub(super) fn ranked(scene: Scene<'_>) -> Vec<Activity<'_>> {
+///
+/// The program can have a bug. What has occurred twice therefore comes first, and what cannot occur twice comes late.
+pub(super) fn activities(scene: Scene<'_>) -> Vec<Activity<'_>> {
     // The name of a lock is a path, or it begins with that of its table.
     let names = scene.view.grants().map(|it| family(&it.key));
     let names = names.map(|name| name.split('/').next().filter(|it| !it.is_empty()).unwrap_or(name));

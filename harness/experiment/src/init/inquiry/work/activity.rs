@@ -6,9 +6,9 @@ use super::values::{self, Meaning, Values};
 use crate::init::inquiry::grants::Grant;
 use crate::init::inquiry::recording::Episode;
 use crate::init::inquiry::shapes::gaps;
+use crate::init::inquiry::wording::words;
 use regex::{Regex, escape};
 use splitbrain_core::{Name, Nanos};
-use splitbrain_systems::definitions::discovery::words;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -17,7 +17,7 @@ const BURST: Nanos = Nanos::millis(1500);
 /// The replicas that wait for each other at their starts follow each other within this time.
 const STARTS: Nanos = Nanos::secs(12);
 
-pub(super) static READS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^(select|get|head) "));
+pub static READS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^(select|get|head) "));
 /// Requests with which the lock servers keep a lock or a session.
 static UPKEEP: LazyLock<Regex> = LazyLock::new(|| {
     regex(concat!(
@@ -28,7 +28,7 @@ static UPKEEP: LazyLock<Regex> = LazyLock::new(|| {
 
 /// How the replicas share an activity, the most telling way first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Behaviour {
+pub enum Behaviour {
     /// One replica repeats it for each key.
     Keyed,
     /// One replica repeats it, and another one after the fault.
@@ -49,7 +49,7 @@ pub(super) enum Behaviour {
     Passing,
 }
 
-pub(super) struct Activity<'a> {
+pub struct Activity<'a> {
     /// Position of the track.
     pub id: usize,
     pub track: &'a Track,

@@ -2,9 +2,9 @@
 use super::scene::Scene;
 use super::tracks::{Hit, Sample, Track};
 use crate::init::inquiry::correlation::contains_word;
+use crate::init::inquiry::wording::message::message;
+use crate::init::inquiry::wording::words::{names_job, precedes_job_id};
 use splitbrain_core::Nanos;
-use splitbrain_systems::definitions::discovery::message::message;
-use splitbrain_systems::definitions::discovery::words::{names_job, precedes_job_id};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most hits whose values are read before the first fault, and after it.
@@ -16,7 +16,7 @@ const MIN_ID_BYTES: usize = 8;
 
 /// What the values of a slot are, the most telling kind first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Meaning {
+pub enum Meaning {
     /// Each value belongs to one replica at a time, and names a lock or has moved.
     Key,
     /// The values look like jobs, and several replicas have done one of them before any fault.
@@ -34,7 +34,7 @@ pub(super) enum Meaning {
     Other,
 }
 
-pub(super) struct Values<'a> {
+pub struct Values<'a> {
     pub slot: usize,
     pub meaning: Meaning,
     pub seen: Vec<(&'a Sample, &'a str)>,
@@ -197,7 +197,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns a value of SQL without its quotes and its cast.
-pub(super) fn bare(value: &str) -> &str {
+pub fn bare(value: &str) -> &str {
     match value.split('\'').collect::<Vec<_>>()[..] {
         ["", inner, rest] if !rest.contains(',') => inner,
         _ => value,
