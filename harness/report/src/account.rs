@@ -94,8 +94,9 @@ impl<'a> Narrator<'a> {
     }
 
     fn of_events(run: &'a Run<'a>, events: &'a [Event], timeline: &'a Timeline, logs: &'a Logs) -> Narrator<'a> {
-        let has_leaders = run.header.plan.shape().has_leaders();
-        let follows_writes = run.header.plan.shape().follows_writes();
+        let shape = run.header.plan.shape();
+        let has_leaders = shape.has_leaders();
+        let follows_writes = shape.follows_writes();
         let begins_reign = |event: &Event| {
             let mut lanes = (timeline.host_timelines.iter()).filter(|lane| Some(lane.host.name) == event.worker());
             lanes.any(|lane| lane.reigns.iter().any(|reign| reign.from == event.time))
@@ -279,7 +280,7 @@ impl<'a> Narrator<'a> {
             .flat_map(|lane| &lane.reigns)
             .filter(|reign| reign.from < from && before <= reign.to);
         let elections = reigns.flat_map(|reign| self.between(reign.from, reign.from));
-        let elections = elections.filter(|event| matches!(event.body, Body::Elected { .. } | Body::KeyElected { .. }));
+        let elections = elections.filter(|event| matches!(event.body, Body::Elected { .. } | Body::Wrote(..)));
         let mut events = Vec::from_iter(elections.chain(self.between(from, scene.to + NEAR)));
         let is_involved = |event: &Event| event.body.host().is_some_and(|host| scene.hosts.contains(&host));
         events.retain(|event| match event.body {
@@ -292,7 +293,7 @@ impl<'a> Narrator<'a> {
         let tell = |event: &&Event| {
             let importance = [Importance::OtherLeadership, Importance::Leadership][usize::from(is_involved(event))];
             let text = match event.body {
-                Body::KeyElected { host, .. } => format!("{host} began to write."),
+                Body::Wrote(host, _) => format!("{host} began to write."),
                 _ => phrases::change_of_host(&event.body)?,
             };
             Some(self.step(event, &text, importance))

@@ -104,7 +104,7 @@ impl<'a> Finding<'a> {
                 match other.severity {
                     Severity::Violation => {
                         may_cause(own, other, lookback)
-                            || (is_cause && strength(other.guarantee.family()) < strength(own.guarantee))
+                            || (is_cause && strength(other.guarantee.family()) < strength(own.guarantee.family()))
                     }
                     Severity::Hazard => is_cause || (shares_host && may_cause(own, other, lookback)),
                 }
@@ -322,6 +322,12 @@ mod tests {
             (Violation, LeaderPerEpoch, 50, "n3"),
         ];
         assert_eq!(grouped(&double_vote), [[1, 4, 0, 2, 3]]);
+    }
+
+    #[test]
+    fn a_guarantee_is_as_strong_as_its_family() {
+        let with_overlap = |work| grouped(&[(Violation, Exclusion, 10, "n1"), (Violation, work, 10, "n1")]);
+        assert_eq!(with_overlap(LockedWork), with_overlap(ExclusiveWork));
     }
 
     #[test]
