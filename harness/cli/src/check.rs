@@ -5,7 +5,7 @@ use crate::exit::{self, Failure};
 use crate::follow::follow_run;
 use crate::foreign;
 use crate::output::{coverage_table, print, print_json, print_styled, terminal_options};
-use splitbrain_experiment::{Harness, Outcome, Run};
+use splitbrain_experiment::{Harness, Run};
 use splitbrain_runner::run_store;
 use std::path::Path;
 use std::process::ExitCode;
@@ -31,7 +31,6 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
                 continue;
             }
         };
-        let outcome = run.outcome();
         results.extend(ci.results_ignoring_known_anomalies(&run));
         ci.append_summary(|| run.markdown_report())?;
         if args.json {
@@ -41,9 +40,9 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
         if args.paths.len() > 1 {
             print(&format!("{}\n", path.display()))?;
         }
-        print_styled(&as_text(args, &run, &outcome))?;
+        print_styled(&as_text(args, &run))?;
         if args.coverage {
-            print(&coverage_table(&outcome.coverage))?;
+            print(&coverage_table(&run.coverage()))?;
         }
     }
     match outcomes.as_slice() {
@@ -67,16 +66,16 @@ fn read_and_judge(args: &CheckArgs, path: &Path) -> Result<Run, Failure> {
     Ok(harness.judge(history?, path))
 }
 
-fn as_text(args: &CheckArgs, run: &Run, outcome: &Outcome) -> String {
+fn as_text(args: &CheckArgs, run: &Run) -> String {
     let mut text = String::new();
-    if !outcome.complete {
-        let torn = match outcome.partial_line_bytes {
+    if !run.history.is_complete() {
+        let torn = match run.history.partial_line_bytes {
             0 => String::new(),
             n => format!("; {n} bytes of an incomplete last line are ignored"),
         };
         text += &format!(
             "incomplete history: {n} events, the end of the run is missing{torn}\n\n",
-            n = outcome.events
+            n = run.history.events.len()
         );
     }
     text + &run.terminal_report(terminal_options(args.verbose, &args.fail_on.to_fail_on()))

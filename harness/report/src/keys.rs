@@ -1,16 +1,18 @@
-//! Prepares the reigns of each key for the reports, and adapts the timeline to runs without one single leader.
+//! Prepares the reigns of each key for the reports.
 //!
 //! The timeline of a run with keys shows whether a host leads any key. Failovers are measured for each key. A finding
 //! is told and drawn with the history of its key.
 use crate::Run;
 use crate::findings::group_anomalies;
+use crate::leadership::Leadership;
 use crate::timeline::Timeline;
 use splitbrain_analysis::keys::KeyedHistory;
 use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::availability::Pauses;
-use splitbrain_core::belief::{Beliefs, ReignInterval};
-use splitbrain_core::failover::{LeaderHits, Outages};
+use splitbrain_core::belief::ReignInterval;
+use splitbrain_core::failover::Outages;
 use splitbrain_core::{Anomaly, Event};
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,42 +42,27 @@ pub(crate) struct Keys {
     scenes: BTreeMap<String, KeyScene>,
 }
 
-/// Returns the timeline and the keys of a run.
-pub(crate) fn timeline_and_keys(run: &Run) -> (Timeline, Keys) {
-    let shape = run.header.plan.shape();
-    let (mut timeline, mut keys) = (Timeline::of(run.header, run.events), Keys::default());
-    if shape.is_keyed() {
-        (keys, timeline.outages) = Keys::of(run);
-    }
-    // With several holders, the next election need not replace the previous leader.
-    if !shape.has_leaders() || shape.holders() > 1 {
-        (timeline.outages.failovers, timeline.outages.unmeasured) = (Vec::new(), 0);
-    }
-    if !shape.has_leaders() {
-        timeline.host_timelines.iter_mut().for_each(|lane| lane.reigns.clear());
-    }
-    (timeline, keys)
-}
-
 /// Returns the key that the evidence of `anomaly` names.
 pub(crate) fn key_of(run: &Run, anomaly: &Anomaly) -> Option<String> {
-    let mut events = anomaly
+    let events = anomaly
         .evidence
         .iter()
         .filter_map(|index| run.events.get(*index as usize));
-    events.find_map(|event| key_of_event(run, event))
+    first_key(run, events)
 }
 
-fn key_of_event(run: &Run, event: &Event) -> Option<String> {
-    match event.write() {
-        Some((_, write)) => write.key.clone().filter(|_| run.header.plan.shape().is_keyed()),
+/// Returns the first key that one of `events` names.
+fn first_key<'a>(run: &Run, mut events: impl Iterator<Item = &'a Event>) -> Option<String> {
+    let shape = LazyCell::new(|| run.header.plan.shape());
+    events.find_map(|event| match event.write() {
+        Some((_, write)) => write.key.clone().filter(|_| shape.is_keyed()),
         None => Some(event.without_key()?.0.to_string()),
-    }
+    })
 }
 
 /// Returns the history of `key`, or else of the first key, as a run without keys has it.
 pub(crate) fn history_of_key(run: &Run, key: Option<String>) -> Vec<Event> {
-    let first = || run.events.iter().find_map(|event| key_of_event(run, event));
+    let first = || first_key(run, run.events.iter());
     let (key, mut events) = (key.or_else(first).unwrap_or_default(), Vec::new());
     let mut history = KeyedHistory::with_work_of(run.header, BTreeSet::from([key.clone()]));
     with_reigns(&run.header.plan, run.events, |event| history.push(event));
@@ -85,7 +72,7 @@ pub(crate) fn history_of_key(run: &Run, key: Option<String>) -> Vec<Event> {
 
 impl Keys {
     /// Also returns the failovers of all keys, and the worst times without a leader of any key that needs one.
-    fn of(run: &Run) -> (Keys, Outages) {
+    pub fn of(run: &Run) -> (Keys, Outages) {
         let findings = group_anomalies(&run.header.promises, run.verdicts);
         let anomalies = findings.iter().flat_map(|finding| finding.anomalies());
         let notable = Vec::from_iter(anomalies.filter_map(|n| key_of(run, n.anomaly)));
@@ -139,13 +126,8 @@ impl Keys {
 }
 
 fn measure(run: &Run, history: &KeyedHistory, key: &str) -> (Vec<ReignInterval>, Outages) {
-    let (mut beliefs, mut pauses, mut hits) = (Beliefs::default(), Pauses::default(), LeaderHits::default());
-    history.replay(key, |event| {
-        hits.apply_event(event, &beliefs, &run.header.hosts);
-        beliefs.apply_event(event);
-        pauses.apply_event(event);
-    });
-    let last = run.events.last().map(|event| event.position());
-    let outages = last.map(|last| hits.measure(run.header, beliefs.reigns(), &pauses, last).1);
-    (beliefs.reigns().to_vec(), outages.unwrap_or_default())
+    let mut leadership = Leadership::new(run.header, Pauses::default());
+    history.replay(key, |event| leadership.apply_event(event));
+    let outages = run.events.last().map(|last| leadership.measure(last.position()).1);
+    (leadership.reigns().to_vec(), outages.unwrap_or_default())
 }

@@ -25,11 +25,13 @@ mod account;
 pub mod causes;
 mod client_table;
 mod columns;
+mod facts;
 mod failovers;
 pub mod findings;
 mod jobs;
 mod junit;
 mod keys;
+mod leadership;
 pub mod linearization;
 mod logs;
 mod markdown;
@@ -51,6 +53,7 @@ mod verdict_text;
 #[path = "../tests/synthetic/mod.rs"]
 mod synthetic;
 
+pub use facts::Facts;
 pub use junit::render_junit_xml;
 pub use logs::{Logs, Vote};
 pub use markdown::{format_matrix_as_markdown, format_run_as_markdown};
@@ -61,6 +64,7 @@ pub use verdict_text::{
 };
 
 use splitbrain_core::{Event, Header, Verdict};
+use std::sync::OnceLock;
 
 /// Input for the reports of one run.
 #[derive(Clone, Copy)]
@@ -77,6 +81,14 @@ pub struct Run<'a> {
     pub title: &'a str,
     /// Number of bytes in an incomplete last line of the history. The number is 0 if the last line is complete.
     pub partial_line_bytes: usize,
+    /// Place in which the first report leaves the facts for the later ones. It must be empty for each new history.
+    pub facts: &'a OnceLock<Facts>,
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn facts(&self) -> &'a Facts {
+        self.facts.get_or_init(|| Facts::of(self))
+    }
 }
 
 /// Parts of the HTML report that are not in the history.

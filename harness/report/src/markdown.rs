@@ -2,7 +2,6 @@
 use crate::client_table::ClientTable;
 use crate::failovers::FailoverTable;
 use crate::findings::group_anomalies;
-use crate::keys::timeline_and_keys;
 use crate::matrix::{Matrix, MatrixRunResult};
 use crate::related_faults::{describe_faults, related_faults};
 use crate::text::{escape_markdown as escape, format_time, show_hidden_chars};
@@ -25,18 +24,18 @@ pub fn format_run_as_markdown(run: &Run) -> String {
         text += &table(client_table::COLUMNS, costs.rows.into_iter());
         text.extend(costs.notes.iter().map(|note| escape(note) + "\n\n"));
     }
-    let (timeline, _) = timeline_and_keys(run);
+    let timeline = &run.facts().timeline;
     let anomalies = group_anomalies(&run.header.promises, run.verdicts)
         .into_iter()
         .take(MAX_FINDINGS)
         .map(|finding| {
             let n = finding.first;
-            let faults = related_faults(run.header, &timeline, n.anomaly);
+            let faults = related_faults(run.header, timeline, n.anomaly);
             [
                 verdict_text::severity_name(n.anomaly.severity).to_string(),
                 n.anomaly.title.clone(),
                 format!("{} s", format_time(n.anomaly.from)),
-                describe_faults(&faults, &timeline, 3).join("; "),
+                describe_faults(&faults, timeline, 3).join("; "),
                 finding.describe_folded(),
             ]
         });
@@ -56,7 +55,7 @@ pub fn format_run_as_markdown(run: &Run) -> String {
         ]
     });
     text += &table(["checker", "verdict", "violations", "hazards", "summary"], checkers);
-    let failovers = FailoverTable::new(run, &timeline);
+    let failovers = FailoverTable::new(run, timeline);
     text += &table(
         [&["failover after", "count"], failovers.times].concat(),
         failovers.rows.into_iter(),

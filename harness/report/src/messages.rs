@@ -4,7 +4,6 @@
 use crate::Run;
 use crate::page_head::{PAGE_STYLE, head};
 use crate::text::{plural, show_hidden_chars, truncate_text};
-use crate::timeline::Timeline;
 use maud::{DOCTYPE, Markup, html};
 use splitbrain_core::{Body, Event, HostRole, Kind, Name, Nanos};
 
@@ -107,7 +106,7 @@ pub fn messages_page(run: &Run, messages: &[Message], (from, to): (Nanos, Nanos)
 }
 
 fn diagram(run: &Run, messages: &[Message], rows: &[(Nanos, Row)]) -> Markup {
-    let timeline = Timeline::of(run.header, run.events);
+    let timeline = &run.facts().timeline;
     let hosts = Vec::from_iter(run.header.hosts.iter().filter(|host| host.role != HostRole::Storage));
     let x = |name: Name| Some(LEFT + COLUMN * hosts.iter().position(|host| host.name == name)?);
     let y = |row: (Nanos, Row)| TOP + ROW * rows.partition_point(|other| *other < row);

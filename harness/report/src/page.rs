@@ -28,8 +28,9 @@ mod writes;
 use crate::account::Narrator;
 use crate::client_table::ClientTable;
 use crate::columns::CompressedTables;
+use crate::facts::Facts;
 use crate::findings::group_anomalies;
-use crate::keys::{Keys, timeline_and_keys};
+use crate::keys::Keys;
 use crate::text::{format_count, format_duration, format_time, plural, show_hidden_chars, truncate_text};
 use crate::texts::CompressedTextTable;
 use crate::timeline::{DetailLimit, Timeline};
@@ -83,10 +84,12 @@ const DETAIL_LEVELS: [(usize, usize); 5] = [(1000, 400), (300, 100), (100, 40), 
 
 /// Creates the HTML report of a run. The report is smaller than 20 MB.
 pub fn render_html_report(run: &Run, attachments: &Attachments) -> String {
-    let (mut timeline, keys) = timeline_and_keys(run);
+    let Facts { timeline, keys } = run.facts();
     if timeline.host_timelines.len() > MAX_HOSTS {
         return verdict_page(run);
     }
+    // The page changes the limit of the details.
+    let mut timeline = timeline.clone();
     let columns = CompressedTables::from_timeline(&timeline);
     let column_bytes = columns.ops.len() + columns.storage_writes.len();
     let free_bytes = (MAX_BYTES - MAX_TEXT_BYTES).saturating_sub(column_bytes);
@@ -95,7 +98,7 @@ pub fn render_html_report(run: &Run, attachments: &Attachments) -> String {
     let omits_rows = timeline.detail.has_omitted_items();
     let mut pages = DETAIL_LEVELS.into_iter().map(|(max_items, max_anomalies)| {
         timeline.detail = DetailLimit::new(max_items);
-        full_page(run, &timeline, &keys, &tables, attachments, max_anomalies, omits_rows)
+        full_page(run, &timeline, keys, &tables, attachments, max_anomalies, omits_rows)
     });
     let fits = |page: &String| {
         page.len() <= MAX_BYTES

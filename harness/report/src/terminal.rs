@@ -6,12 +6,10 @@ use crate::account::{Account, Narrator, Source};
 use crate::client_table::ClientTable;
 use crate::failovers::FailoverTable;
 use crate::findings::{Finding, group_anomalies};
-use crate::keys::{Keys, timeline_and_keys};
+use crate::keys::Keys;
 use crate::text::{format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
-use crate::{Logs, Run, causes, jobs, table, verdict_text};
-use splitbrain_analysis::writers::with_reigns;
-use splitbrain_core::belief::Beliefs;
+use crate::{Facts, Logs, Run, causes, jobs, table, verdict_text};
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Nanos, Severity, Validity};
 use std::fmt::Write;
@@ -58,27 +56,27 @@ impl TerminalOptions {
 
 /// Formats the parts of the result that `options` select. The accounts use the votes and the lines in `logs`.
 pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options: TerminalOptions) -> String {
-    let (timeline, keys) = timeline_and_keys(run);
+    let Facts { timeline, keys } = run.facts();
     let (validity, max) = (
         worst_validity(run.verdicts),
         MAX_INTERVALS[usize::from(options.verbose)],
     );
     let mut blocks = Vec::from_iter(ClientTable::new(run, max).map(|table| table.to_text()));
-    blocks.extend(options.timeline.then(|| faults_and_leaders(run, &timeline, &keys, max)));
+    blocks.extend(options.timeline.then(|| faults_and_leaders(run, timeline, keys, max)));
     if options.verbose {
         blocks.push(table::verdict_table(run.verdicts, options.color, options.width) + "\n");
     }
     if options.verbose || validity != Validity::Invalid {
-        blocks.push(failovers(&FailoverTable::new(run, &timeline)));
+        blocks.push(failovers(&FailoverTable::new(run, timeline)));
     }
     blocks.push(gaps_between_jobs(run));
     let findings = group_anomalies(&run.header.promises, run.verdicts);
-    let (narrator, mut lines) = (Narrator::new(run, &timeline, logs), String::new());
+    let (narrator, mut lines) = (Narrator::new(run, timeline, logs), String::new());
     for finding in findings.iter().take(MAX_FINDINGS) {
         match finding.first.anomaly.severity >= options.explains {
             true => blocks.push(explained(
                 finding,
-                &narrator.account_with_keys(finding, &keys),
+                &narrator.account_with_keys(finding, keys),
                 report,
                 options.verbose,
             )),
@@ -139,14 +137,11 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
 }
 
 fn faults_and_leaders(run: &Run, timeline: &Timeline, keys: &Keys, max: usize) -> String {
-    let (mut beliefs, shape) = (Beliefs::default(), run.header.plan.shape());
-    if shape.has_leaders() {
-        with_reigns(&run.header.plan, run.events, |event| _ = beliefs.apply_event(event));
-    }
     // The leaders of more than one key would displace the faults.
     let (reigns, of_key) = match keys.lanes.first() {
         Some(lane) => (&lane.reigns[..], format!(" of key {}", lane.key)),
-        None => (beliefs.reigns(), String::new()),
+        None if run.header.plan.shape().has_leaders() => (&timeline.reigns[..], String::new()),
+        None => (&[][..], String::new()),
     };
     let reigns = reigns.iter().map(|reign| {
         let to = reign.end.as_ref().map_or(timeline.end, |(at, _)| at.time);

@@ -13,12 +13,13 @@ pub use detail::DetailLimit;
 pub use faults::{FaultSpan, TargetingResult};
 pub use lane::{DownReason, DownSpan, HostTimeline, ReignSpan};
 
+use crate::leadership::Leadership;
 use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::availability::{AvailableInterval, Pauses};
-use splitbrain_core::belief::Beliefs;
+use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase, StonithStep};
-use splitbrain_core::failover::{LeaderHits, Outages};
+use splitbrain_core::failover::Outages;
 use splitbrain_core::host::LARGE_CLUSTER_THRESHOLD;
 use splitbrain_core::{Action, Body, Epoch, Event, Header, HostRole, HostSpec, Kind, Name, Nanos, Process, Token};
 use std::collections::{BTreeMap, BTreeSet};
@@ -113,6 +114,8 @@ pub struct Timeline {
     pub abort_reason: Option<String>,
     /// Timelines of all hosts, in the same order as in the history's header.
     pub host_timelines: Vec<HostTimeline>,
+    /// All periods of leadership, in the order in which they were first reported.
+    pub reigns: Vec<ReignInterval>,
     /// For each period of leadership, the time intervals in which the leader was available.
     pub available_intervals: Vec<Vec<AvailableInterval>>,
     /// Failovers and times without a leader.
@@ -157,11 +160,8 @@ impl Timeline {
 
     fn fold(header: &Header, events: &[Event], read: impl Fn(&mut dyn FnMut(&Event))) -> Timeline {
         let mut fold = Fold::new(header, hidden_hosts(header, events));
-        read(&mut |event| {
-            fold.leader_hits.apply_event(event, &fold.beliefs, &header.hosts);
-            fold.event(event);
-        });
-        fold.finish(header)
+        read(&mut |event| fold.event(event));
+        fold.finish()
     }
 
     /// Returns the colour number of the leader that made a write ([`ReignSpan::leadership_rank`]). The lookup
@@ -233,21 +233,19 @@ fn hidden_hosts(header: &Header, events: &[Event]) -> BTreeSet<Name> {
     hidden
 }
 
-struct Fold {
+struct Fold<'a> {
     timeline: Timeline,
     by_name: BTreeMap<Name, usize>,
     pending: BTreeMap<u32, usize>,
     aims: Vec<(Nanos, u32, TargetingResult)>,
     /// Hosts with a disk fault. If a process exits because of a disk fault, the exit is not reported as a problem.
     may_end: ExpectedExits,
-    beliefs: Beliefs,
-    pauses: Pauses,
-    leader_hits: LeaderHits,
+    leadership: Leadership<'a>,
     last: Option<Position>,
 }
 
-impl Fold {
-    fn new(header: &Header, hidden_hosts: BTreeSet<Name>) -> Fold {
+impl<'a> Fold<'a> {
+    fn new(header: &'a Header, hidden_hosts: BTreeSet<Name>) -> Fold<'a> {
         let mut fold = Fold {
             timeline: Timeline {
                 hidden_hosts: hidden_hosts.clone(),
@@ -257,9 +255,7 @@ impl Fold {
             pending: BTreeMap::new(),
             aims: Vec::new(),
             may_end: ExpectedExits::default(),
-            beliefs: Beliefs::default(),
-            pauses: Pauses::of(&header.plan.deploy),
-            leader_hits: LeaderHits::default(),
+            leadership: Leadership::new(header, Pauses::of(&header.plan.deploy)),
             last: None,
         };
         for host in header.hosts.iter().filter(|host| !hidden_hosts.contains(&host.name)) {
@@ -292,10 +288,12 @@ impl Fold {
         let now = event.time;
         self.timeline.end = self.timeline.end.max(now);
         self.timeline.complete = false;
-        self.may_end.apply_event(event);
-        self.beliefs.apply_event(event);
-        self.pauses.apply_event(event);
         self.last = Some(event.position());
+        if matches!(event.body, Body::Worked { .. } | Body::KeyWorked { .. }) {
+            return;
+        }
+        self.may_end.apply_event(event);
+        self.leadership.apply_event(event);
         match (&event.body, event.process) {
             (body, _)
                 if body
@@ -432,22 +430,22 @@ impl Fold {
         }
     }
 
-    fn finish(mut self, header: &Header) -> Timeline {
+    fn finish(mut self) -> Timeline {
         let end = self.timeline.end;
-        let beliefs = std::mem::take(&mut self.beliefs);
-        for reign in beliefs.reigns() {
+        let reigns = self.leadership.reigns().to_vec();
+        for reign in &reigns {
             let lane = self.lane(reign.host);
             self.timeline.host_timelines[lane]
                 .reigns
                 .push(ReignSpan::new(reign, end));
         }
+        self.timeline.reigns = reigns;
         if let Some(last) = self.last {
-            (self.timeline.available_intervals, self.timeline.outages) =
-                self.leader_hits.measure(header, beliefs.reigns(), &self.pauses, last);
+            (self.timeline.available_intervals, self.timeline.outages) = self.leadership.measure(last);
         }
         let p = &mut self.timeline;
         for fault in &mut p.faults {
-            let period = self.leader_hits.periods().of(fault.fault_number);
+            let period = self.leadership.fault_periods().of(fault.fault_number);
             (fault.active_since, fault.healed) = (period.verified().map(|(from, _)| from), period.healed());
         }
         for (time, number, aimed) in self.aims {

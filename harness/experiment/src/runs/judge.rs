@@ -21,12 +21,13 @@ use splitbrain_host::isolation::is_real_root_user;
 use splitbrain_nemesis::{Platform, faults_that_seed_lost};
 use splitbrain_report::causes::Explanation;
 use splitbrain_report::findings::{Finding, group_anomalies};
-use splitbrain_report::{Attachments, Logs, TerminalOptions, Vote, causes};
+use splitbrain_report::{Attachments, Facts, Logs, TerminalOptions, Vote, causes};
 use splitbrain_runner::{RunOutcome, run_store};
 use splitbrain_search::{CoverageGrid, Observer};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// Name of the plan in the folder of a run that shrinking has stored.
 pub(crate) const MINIMAL_FILE: &str = "minimal.toml";
@@ -43,6 +44,8 @@ const ACCESS_ERRORS: [&str; 8] = [
 ];
 
 /// A history with its verdicts. `Display` and `Debug` print the verdicts, and omit the events.
+///
+/// The reports share what the first of them has derived. Change `history` and `verdicts` only before that report.
 pub struct Run {
     /// Header and events.
     pub history: History,
@@ -57,6 +60,8 @@ pub struct Run {
     marked_lines: &'static [&'static str],
     /// Votes that explain an anomaly, and that the history lacks.
     votes: Vec<Vote>,
+    /// The first report computes them, and all later reports share them.
+    facts: OnceLock<Facts>,
 }
 
 /// Result of a run. This struct is written to `verdicts.json` and printed by `--json`.
@@ -139,6 +144,7 @@ impl Harness {
             dir: path.is_dir().then(absolute),
             ending: None,
             file_errors: Vec::new(),
+            facts: OnceLock::new(),
         }
     }
 }
@@ -202,17 +208,16 @@ impl Run {
     /// Returns the readings of an ambiguous schedule, if the run has failed because no job followed its first tick.
     fn misreading_of_schedule(&self) -> Option<String> {
         self.failure()?;
-        {
-            let readings = schedule::ambiguity(&self.history.header.plan.deploy)?;
-            let mut log = TickLog::default();
-            self.history
-                .events
-                .iter()
-                .for_each(|event| log.apply_event(event, self.history.header.plan.shape()));
-            let has_crash = (self.history.events.iter()).any(|it| matches!(it.body, Body::Exited { crash: true, .. }));
-            let is_silent = log.ticks.first()?.due.is_some() && log.ticks.iter().all(|tick| tick.jobs.is_empty());
-            (is_silent && !has_crash).then_some(readings)
-        }
+        let History { header, events, .. } = &self.history;
+        let readings = schedule::ambiguity(&header.plan.deploy)?;
+        let shape = header.plan.shape();
+        let mut log = TickLog::default();
+        events.iter().for_each(|event| log.apply_event(event, shape));
+        let has_crash = events
+            .iter()
+            .any(|event| matches!(event.body, Body::Exited { crash: true, .. }));
+        let is_silent = log.ticks.first()?.due.is_some() && log.ticks.iter().all(|tick| tick.jobs.is_empty());
+        (is_silent && !has_crash).then_some(readings)
     }
 
     pub(crate) fn failure(&self) -> Option<&str> {
@@ -227,7 +232,7 @@ impl Run {
     fn has_seen_no_signal(&self) -> bool {
         let History { header, events, .. } = &self.history;
         let is_ready = |host| events.iter().any(|event| event.body == Body::Ready { host });
-        let follows_writes = self.history.header.plan.shape().follows_writes();
+        let follows_writes = header.plan.shape().follows_writes();
         let has_other_cause = |event: &Event| {
             let is_long_stall =
                 matches!(event.body, Body::Stalled { duration } if duration > header.plan.hosts.dead_man);
@@ -326,15 +331,20 @@ impl Run {
         observer
     }
 
+    /// Returns the number of faults of each kind in each election phase.
+    pub fn coverage(&self) -> CoverageGrid {
+        self.observer().finish(&[], Vec::new(), None).grid
+    }
+
     /// Returns the content of `verdicts.json`.
     pub fn outcome(&self) -> Outcome<'_> {
         let Run { history, verdicts, .. } = self;
         Outcome {
-            coverage: self.observer().finish(&[], Vec::new(), None).grid,
+            coverage: self.coverage(),
             validity: verdict::worst_validity(verdicts),
             summary: self.summary(),
             seed: history.header.seed,
-            replay_command: self.replay_command(&self.history.header),
+            replay_command: self.replay_command(&history.header),
             versions: history.header.versions.clone(),
             harness: history.header.harness.clone(),
             events: history.events.len(),
@@ -431,6 +441,7 @@ impl Run {
             replay_command: &self.replay_command(header),
             title: &format!("{}, seed {}", header.plan.name, header.seed),
             partial_line_bytes: self.history.partial_line_bytes,
+            facts: &self.facts,
         })
     }
 

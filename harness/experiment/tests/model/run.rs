@@ -94,6 +94,7 @@ impl Run {
             replay_command: "",
             title: "",
             partial_line_bytes: 0,
+            facts: &Default::default(),
         };
         let Explanation { causes, doubts, .. } = causes::of_run(&run);
         Judgement {

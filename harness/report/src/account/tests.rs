@@ -16,6 +16,7 @@ fn told(made: &Synthetic, votes: &[Vote]) -> Vec<Step> {
         replay_command: "",
         title: "",
         partial_line_bytes: 0,
+        facts: &Default::default(),
     };
     let (timeline, mut logs) = (Timeline::of(run.header, run.events), Logs::new(&run));
     logs.add_votes(votes.iter().copied());

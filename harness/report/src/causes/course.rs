@@ -3,12 +3,12 @@ use crate::Run;
 use splitbrain_analysis::election_locks::{self, ElectionLock};
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::steps::CaughtSteps;
-use splitbrain_analysis::writers::with_reigns;
-use splitbrain_core::belief::{Beliefs, ReignEndReason};
+use splitbrain_core::belief::{ReignEndReason, ReignInterval};
 use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::FaultStep;
 use splitbrain_core::fault_periods::FaultPeriods;
 use splitbrain_core::impairment::{ConnectionMode, Impairment};
+use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::{Action, Anomaly, Body, Event, Guarantee, HostRole, Link, Name, Nanos, Plan, Skew, SkewedClocks};
 use std::collections::BTreeMap;
@@ -73,6 +73,7 @@ pub(super) struct Job {
 pub(super) struct Course<'a> {
     pub run: &'a Run<'a>,
     pub plan: &'a Plan,
+    pub shape: LeaderShape,
     /// The failure timeout.
     pub lease: Nanos,
     pub end: Nanos,
@@ -99,7 +100,8 @@ impl Fault {
 }
 
 impl<'a> Course<'a> {
-    pub fn new(run: &'a Run<'a>, grants: &'a GrantLog, events: &[Event]) -> Course<'a> {
+    /// `events` and `reigns` are those of the run, or of one key.
+    pub fn new(run: &'a Run<'a>, grants: &'a GrantLog, events: &[Event], reigns: &[ReignInterval]) -> Course<'a> {
         let (plan, hosts) = (&run.header.plan, &run.header.hosts);
         let mut servers = Vec::from_iter(hosts.iter().filter(|it| it.is_replica()).map(|it| it.name));
         if let Some(receiver) = plan.receiver(hosts) {
@@ -111,9 +113,11 @@ impl<'a> Course<'a> {
         {
             servers.retain(|server| Some(*server) != effects.host(hosts));
         }
+        let shape = plan.shape();
         let mut course = Course {
             run,
             plan,
+            shape,
             lease: run.header.failure_timeout(),
             end: run.events.last().map_or(Nanos::ZERO, |event| event.time),
             reigns: Vec::new(),
@@ -129,32 +133,31 @@ impl<'a> Course<'a> {
             caught_steps: CaughtSteps::default(),
         };
         for event in run.events {
-            course.caught_steps.apply_event(event, plan.shape());
+            course.caught_steps.apply_event(event, shape);
             if let Body::Step(host, step) = &event.body {
                 course.steps.entry(*host).or_default().push(step.as_ref().clone());
             }
         }
         course.steps.values_mut().for_each(|own| own.sort_by_key(|it| it.sent));
-        let (mut beliefs, mut periods) = (Beliefs::default(), FaultPeriods::default());
-        with_reigns(plan, events, |event| {
-            beliefs.apply_event(event);
+        let mut periods = FaultPeriods::default();
+        for event in events {
             periods.apply_event(event);
             course.add(event, &periods);
-        });
-        course.locks = election_locks::find(grants, beliefs.reigns(), plan.shape().is_single());
-        if let Some(servers) = election_locks::lock_servers(plan, grants, beliefs.reigns()) {
+        }
+        course.locks = election_locks::find(grants, reigns, shape.is_single());
+        if let Some(servers) = election_locks::lock_servers(plan, grants, reigns) {
             course.servers = servers;
         }
-        for reign in beliefs.reigns().iter().filter(|_| plan.shape().has_leaders()) {
+        for reign in reigns.iter().filter(|_| shape.has_leaders()) {
             let is_own = |(at, why): &&(splitbrain_core::event::Position, ReignEndReason)| {
                 let event = run.events.get(at.index as usize);
-                (*why != ReignEndReason::Died && !plan.shape().follows_writes())
+                (*why != ReignEndReason::Died && !shape.follows_writes())
                     || event.is_some_and(|it| matches!(it.body, Body::Exited { .. }))
             };
             // A reign that only writes show lasts until its host has been idle, but ends with the last of them.
             let until = reign.definitely_led_until().time;
             let mut writes = course.work.get(&reign.host).into_iter().flatten().copied();
-            let last_write = writes.rfind(|at| plan.shape().follows_writes() && *at <= until);
+            let last_write = writes.rfind(|at| shape.follows_writes() && *at <= until);
             course.reigns.push(Reign {
                 host: reign.host,
                 from: reign.first_evidence.time,
@@ -179,7 +182,7 @@ impl<'a> Course<'a> {
             }
             Body::JobFinished { host, key } => self.finish(*host, key, event.time),
             body => {
-                if let Some((key, host)) = self.plan.shape().started_job(body).zip(body.host()) {
+                if let Some((key, host)) = self.shape.started_job(body).zip(body.host()) {
                     self.jobs.push(Job {
                         key: key.to_string(),
                         host,

@@ -4,7 +4,7 @@ use super::course::{Course, Effect, Fault, Reign, SLACK};
 
 pub(super) fn clues(course: &Course) -> Vec<Clue> {
     let mut clues = Vec::new();
-    for reign in (course.reigns.iter()).filter(|_| course.has_lock() && course.plan.shape().holders() == 1) {
+    for reign in (course.reigns.iter()).filter(|_| course.has_lock() && course.shape.holders() == 1) {
         let mut hits = course.hits(reign.host, reign.from, reign.ended);
         hits.retain(|(_, fault)| fault.to > reign.from);
         if let [(effect, fault)] = hits[..] {
@@ -22,7 +22,7 @@ fn after_fault(course: &Course, reign: &Reign, effect: Effect, fault: &Fault) ->
         .is_some_and(|at| at < fault.to && at <= fault.from + course.lease + SLACK)
         && next.is_none_or(|next| reign.until <= next.from + SLACK);
     let mut writes = course.work.get(&reign.host).into_iter().flatten().copied();
-    let last_write = writes.rfind(|at| course.plan.shape().follows_writes() && *at <= reign.until);
+    let last_write = writes.rfind(|at| course.shape.follows_writes() && *at <= reign.until);
     let until = last_write.unwrap_or(reign.until);
     let gap = successor.map(|next| next.from - until.max(fault.from));
     let is_one_lease = gap.is_some_and(|gap| course.share(60) <= gap && gap <= course.share(125));

@@ -43,6 +43,7 @@ pub use sketch::Sketch;
 use crate::Run;
 use crate::findings::{NumberedAnomaly, group_anomalies};
 use crate::keys::{history_of_key, key_of};
+use crate::timeline::Timeline;
 use clue::{Clue, Fact};
 use course::Course;
 use splitbrain_analysis::grants::GrantLog;
@@ -97,10 +98,14 @@ impl Reading {
         anomalies.retain(|it| it.severity == Severity::Violation || !it.is_brief_overlap() || has_writes);
         let key = anomalies.iter().find_map(|anomaly| key_of(run, anomaly));
         anomalies.retain(|anomaly| key_of(run, anomaly).is_none_or(|own| Some(own) == key));
-        let of_key = plan.shape().is_keyed().then(|| history_of_key(run, key));
         let mut log = GrantLog::default();
         run.events.iter().for_each(|event| log.apply_event(event));
-        let course = Course::new(run, &log, of_key.as_deref().unwrap_or(run.events));
+        let course = if plan.shape().is_keyed() {
+            let events = history_of_key(run, key);
+            Course::new(run, &log, &events, &Timeline::of(run.header, &events).reigns)
+        } else {
+            Course::new(run, &log, run.events, &run.facts().timeline.reigns)
+        };
         // What follows from a blamed step needs no further cause.
         let blamed = anomalies.iter().find_map(|it| Some((*it, steps::clue(&course, it)?)));
         let sequence = (blamed.iter().map(|(anomaly, _)| anomaly).chain(&anomalies).next())
@@ -150,15 +155,15 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         return clues;
     }
     let mut clues = match anomaly.guarantee.family() {
-        ExclusiveWork if course.plan.shape().is_turns() => Vec::from_iter(turns::clue(course, anomaly)),
-        ExactlyOnce if course.plan.deploy.period.is_some() && !course.plan.shape().has_jobs() => {
+        ExclusiveWork if course.shape.is_turns() => Vec::from_iter(turns::clue(course, anomaly)),
+        ExactlyOnce if course.plan.deploy.period.is_some() && !course.shape.has_jobs() => {
             Vec::from_iter(turns::of_early_turn(course, anomaly))
         }
         // A broken invariant has the cause of the overlap that explains it.
         NoDamage if !course.plan.deploy.invariants.is_empty() => return Vec::new(),
-        Recovery if course.plan.shape().is_once() => Vec::new(),
-        ExclusiveWork if course.plan.shape().has_only_writers() => Vec::from_iter(requests::of_rivals(course, anomaly)),
-        Exclusion | StepDown | ExclusiveWork if course.plan.shape().has_leaders() => overlaps::clues(course, anomaly),
+        Recovery if course.shape.is_once() => Vec::new(),
+        ExclusiveWork if course.shape.has_only_writers() => Vec::from_iter(requests::of_rivals(course, anomaly)),
+        Exclusion | StepDown | ExclusiveWork if course.shape.has_leaders() => overlaps::clues(course, anomaly),
         ExactlyOnce | ExclusiveWork => repetitions::clues(course, anomaly),
         Recovery | Progress | Standbys => Vec::from_iter(vacancies::clue(course, anomaly)),
         OrderedEffects => match requests::of_order(course, anomaly) {

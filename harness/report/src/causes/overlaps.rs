@@ -15,7 +15,7 @@ const LATE_LINES: usize = 2;
 pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     let own = || course.reigns.iter().filter(|reign| anomaly.hosts.contains(&reign.host));
     let mut clues = Vec::from_iter(own().filter_map(|reign| late_work(course, reign, anomaly)));
-    if course.plan.shape().holders() > 1 {
+    if course.shape.holders() > 1 {
         clues.extend(of_holders(course, anomaly));
         return clues;
     }
@@ -231,7 +231,7 @@ fn of_holders(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let new = own.clone().rfind(|it| it.from <= anomaly.from + SLACK)?;
     let is_hit = |it: &&Reign| !course.hits(it.host, new.from - course.notice(), new.from).is_empty();
     let (old, is_only) = (own.find(is_hit)?, !own.any(|it| it.from <= new.from && is_hit(&it)));
-    let is_first = course.reigns.iter().filter(|it| it.from < new.from).count() == course.plan.shape().holders();
+    let is_first = course.reigns.iter().filter(|it| it.from < new.from).count() == course.shape.holders();
     (is_only && is_first && old.from < new.from && course.has_lock()).then(|| overstay(course, old, new))?
 }
 
@@ -242,7 +242,7 @@ fn is_doubtful(course: &Course, reign: &Reign) -> bool {
     !course.hits(reign.host, reign.from, reign.from).is_empty()
         || earlier.any(|other| match other.host == reign.host {
             true => other.from < started && reign.from - started < course.notice(),
-            false => other.until > reign.from + SLACK && course.plan.shape().holders() == 1,
+            false => other.until > reign.from + SLACK && course.shape.holders() == 1,
         })
 }
 

@@ -25,12 +25,8 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     // The evidence of an early turn has no job, or two.
     let keys = anomaly.evidence.iter().filter_map(key_of);
     let is_own = |key: &&String| course.plan.deploy.period.is_none() || keys.clone().all(|other| other == *key);
-    let key = keys
-        .clone()
-        .next()
-        .filter(is_own)
-        .filter(|_| course.plan.shape().has_jobs());
-    let Some(key) = key.filter(|_| !course.plan.shape().has_leaders() && course.has_lock()) else {
+    let key = keys.clone().next().filter(is_own).filter(|_| course.shape.has_jobs());
+    let Some(key) = key.filter(|_| !course.shape.has_leaders() && course.has_lock()) else {
         return Vec::new();
     };
     let runs = Vec::from_iter(course.jobs.iter().filter(|job| job.key == *key).take(MAX_RUNS));
@@ -84,8 +80,7 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
         return Some(clue);
     }
     for (job, other) in [(first, second), (second, first)] {
-        if let Some(time) = stall_before(course, job, other).filter(|_| course.plan.shape().starting_write().is_some())
-        {
+        if let Some(time) = stall_before(course, job, other).filter(|_| course.shape.starting_write().is_some()) {
             let clue = Clue::new(Fact::JobWrittenAfterStall, job.host).beside(other.host, Nanos::ZERO);
             return Some(clue.lasting(time).about(&job.key));
         }
@@ -97,7 +92,7 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     let fact = (of_clocks(course, first, second, &hits)).or_else(|| match hits.is_empty() {
         true => undisturbed(course, first, second),
         // A write does not show when its job began or ended.
-        false if course.plan.shape().starting_write().is_some() => Some(Fact::JobWrittenTwice),
+        false if course.shape.starting_write().is_some() => Some(Fact::JobWrittenTwice),
         false if outlasts(first, second) => while_running(course, first, second, &hits),
         false => after_fault(course, first, second, &hits),
     });
@@ -157,7 +152,7 @@ fn of_clocks(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fault
 
 /// Explains the repetition of a job whose worker no fault has hit.
 fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
-    if course.plan.shape().is_once() {
+    if course.shape.is_once() {
         return (first.host != second.host).then_some(Fact::JobRanAtEachStart);
     } else if is_race(course, first, second) {
         return Some(Fact::JobTakenAtOnce);
@@ -273,7 +268,7 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
         let is_in_job = |fault: &Fault| first.finished.is_none_or(|end| fault.from <= end + SLACK);
         hits.iter().any(|(effect, fault)| wanted(*effect) && is_in_job(fault))
     };
-    let has_ends = course.plan.shape().has_job_ends();
+    let has_ends = course.shape.has_job_ends();
     let is_broken_off = has_ends && first.finished.is_none();
     let has_restarted = course.start_of(first.host, second.from + course.lease) > first.from;
     let began_cut_off = |job: &Job| {

@@ -37,7 +37,7 @@ pub(super) fn of_order(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         (own, it.token, &it.key) == (host, write.token, &write.key) && (started..before.sent).contains(&it.sent)
     });
     let is_new = |reign: &Reign| reign.host == host && (before.sent..write.sent + SLACK).contains(&reign.from);
-    let was_elected = course.reigns.iter().any(is_new) && !(is_old && course.plan.shape().follows_writes());
+    let was_elected = course.reigns.iter().any(is_new) && !(is_old && course.shape.follows_writes());
     let fact = match () {
         () if host == other || token > high => return None,
         () if token == high => Fact::TokenRepeated,

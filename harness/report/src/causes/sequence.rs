@@ -171,7 +171,7 @@ impl Sequence {
             let since = first.unwrap_or(anomaly.from - course.notice());
             (since..=anomaly.from + SLACK).contains(&time) && (first.is_some() || anomaly.hosts.contains(&host))
         };
-        if course.plan.shape().is_turns() && anomaly.guarantee.family() == Guarantee::ExclusiveWork {
+        if course.shape.is_turns() && anomaly.guarantee.family() == Guarantee::ExclusiveWork {
             messages.extend(turns(course, anomaly));
         }
         let mut wins = Vec::new();

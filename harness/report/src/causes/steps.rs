@@ -56,12 +56,12 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     let (is_own, rival) = (anomaly.hosts.contains(host), catch.passed.map(|(rival, _)| rival));
     // The turn of a rival can wait for the rows of the held one.
     let other = anomaly.hosts.iter().copied().find(|other| other != host);
-    let rival = rival.or(other.filter(|_| course.plan.shape().is_turns()));
+    let rival = rival.or(other.filter(|_| course.shape.is_turns()));
     let is_vacancy = matches!(anomaly.guarantee.family(), Recovery | Progress) && caught.time <= anomaly.to;
     let soon = released - SLACK..=released + course.lease;
     // The first run of a job can be older than the hold.
     let follows = match anomaly.guarantee.family() {
-        Exclusion | StepDown | ExclusiveWork | ExactlyOnce if !course.plan.shape().has_leaders() => {
+        Exclusion | StepDown | ExclusiveWork | ExactlyOnce if !course.shape.has_leaders() => {
             is_own && soon.contains(&anomaly.to)
         }
         Exclusion | StepDown | ExclusiveWork => soon.contains(&anomaly.from),
@@ -73,9 +73,8 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     let has_lasting_lock = (course.locks.iter().flat_map(|lock| &lock.holds)).any(|it| it.grant.events[0].1.permanent);
     let before = predecessor(course, *host, request);
     let lacks_release = has_lasting_lock && before.is_none_or(|it| it.object() != request.object());
-    let is_in_lock = is_ended && (catch.fault.then.is_some() || course.plan.shape().is_once() || lacks_release);
-    let second =
-        missing_change(course, request).filter(|_| is_vacancy && is_ended && course.plan.shape().has_leaders());
+    let is_in_lock = is_ended && (catch.fault.then.is_some() || course.shape.is_once() || lacks_release);
+    let second = missing_change(course, request).filter(|_| is_vacancy && is_ended && course.shape.has_leaders());
     if let Some(second) = second.filter(|_| catch.fault.then.is_some()) {
         return Some(Clue {
             protocol: Some(request.protocol),
@@ -88,11 +87,11 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     let is_refused = request.outcome == WriteOutcome::Fail;
     // A replica that works without leading has not taken the answer for a lease.
     let mut reigns = course.reigns.iter().filter(|it| it.host == *host);
-    let claims = !course.plan.shape().has_leaders() || reigns.any(|it| it.gave_up.unwrap_or(it.ended) > released);
+    let claims = !course.shape.has_leaders() || reigns.any(|it| it.gave_up.unwrap_or(it.ended) > released);
     // Replicas that fail at each start do not wait for a lock. They refuse what the crash has left.
     let keep_failing = course.starts.iter().any(|(_, start)| *start >= middle(anomaly));
     // Such as a heartbeat. Its sender has waited as in any silence.
-    let is_beside_lock = course.plan.shape().has_leaders()
+    let is_beside_lock = course.shape.has_leaders()
         && !request.is_work
         && before.is_some_and(|it| it.object() != request.object())
         && !is_contested(course, request);

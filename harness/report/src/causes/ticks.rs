@@ -4,7 +4,7 @@ use super::course::Course;
 use splitbrain_core::calendar::{TickEvent, TickStep, TimeChange};
 use splitbrain_core::{Anomaly, Body, Event, FaultKind, Guarantee};
 
-fn tick<'a>(event: &'a Event) -> Option<&'a TickEvent> {
+fn tick(event: &Event) -> Option<&TickEvent> {
     match &event.body {
         Body::Tick(_, tick) => Some(tick),
         _ => None,
@@ -13,7 +13,7 @@ fn tick<'a>(event: &'a Event) -> Option<&'a TickEvent> {
 
 /// Returns `None` if the anomaly is not about the calendar.
 pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Option<Vec<Clue>> {
-    let evidence = course.plan.shape().has_schedule().then_some(&anomaly.evidence)?;
+    let evidence = course.shape.has_schedule().then_some(&anomaly.evidence)?;
     let events = course
         .run
         .events

@@ -17,7 +17,7 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
             .or_else(|| free_lock(course, anomaly, time, removal.is_some()))
     };
     let is_idle = anomaly.guarantee.family() == Guarantee::Progress && grants::is_between_runs(course, time);
-    if !course.has_lock() || course.plan.shape().holders() > 1 || is_idle {
+    if !course.has_lock() || course.shape.holders() > 1 || is_idle {
         return None;
     } else if let Some(clue) = of_witness() {
         return Some(clue);
@@ -39,7 +39,7 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     if let (Guarantee::Progress, [(Effect::LosesServer, fault)]) = (anomaly.guarantee.family(), &hits[..]) {
         let clue = Clue::new(Fact::StalledByOneServer, host).lasting(time.min(fault.to) - anomaly.from);
         return Some(clue.about(&fault.description));
-    } else if !course.plan.shape().has_leaders() {
+    } else if !course.shape.has_leaders() {
         return without_jobs(course, anomaly);
     } else if !course.shows_elections() {
         return Some(Clue::new(Fact::Vacant, host));
@@ -80,7 +80,7 @@ fn removal<'a>(course: &'a Course, anomaly: &Anomaly) -> Option<(Effect, &'a Fau
     let hits = course.hits(host, anomaly.to - course.notice(), anomaly.to);
     let overlap = |fault: &Fault| fault.to.min(anomaly.to) - fault.from.max(anomaly.from);
     let longest = hits.into_iter().max_by_key(|(_, fault)| overlap(fault));
-    longest.filter(|(_, fault)| course.plan.shape().has_leaders() && overlap(fault) * 2 > anomaly.to - anomaly.from)
+    longest.filter(|(_, fault)| course.shape.has_leaders() && overlap(fault) * 2 > anomaly.to - anomaly.from)
 }
 
 /// Returns `true` unless the lock was free, or an idle standby may have taken it unseen.
@@ -113,7 +113,7 @@ fn free_lock(course: &Course, anomaly: &Anomaly, time: Nanos, is_during_fault: b
     // After an outage of the servers, the replicas may ask in vain.
     let mut hits = course.hits(host, Nanos::ZERO, time).into_iter();
     let had_outage = hits.any(|(_, fault)| course.candidates().all(|it| course.effect(fault, it).is_some()));
-    let is_left = !had_outage && grants::was_free(course, time) && course.plan.shape().has_leaders();
+    let is_left = !had_outage && grants::was_free(course, time) && course.shape.has_leaders();
     let key = course.locks.first().filter(|_| is_left)?.key;
     Some(Clue::new(Fact::LeftLockFree, host).lasting(course.notice()).about(key))
 }

@@ -32,7 +32,7 @@ pub fn story_html(run: &Run, partitions: &Partitions, finding: &Finding, account
         .header
         .promises
         .iter()
-        .find(|promise| finding.first.guarantee() == promise.guarantee.into());
+        .find(|promise| finding.first.guarantee() == promise.guarantee);
     let graphs = (account.faults.iter()).filter_map(|fault| Some((fault, partitions.graph(fault.fault_number)?)));
     let hidden = account.hosts.len().saturating_sub(MAX_HOSTS);
     let drawing = drawing(run, finding, account);

@@ -1,11 +1,20 @@
 //! Limits the number of items that a report shows, so that a browser can open the report of any history.
-use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Limit on the number of items that one drawing or table shows.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct DetailLimit {
     max_items: usize,
-    is_reduced: Cell<bool>,
+    is_reduced: AtomicBool,
+}
+
+impl Clone for DetailLimit {
+    fn clone(&self) -> DetailLimit {
+        DetailLimit {
+            max_items: self.max_items,
+            is_reduced: AtomicBool::new(self.has_omitted_items()),
+        }
+    }
 }
 
 impl Default for DetailLimit {
@@ -19,7 +28,7 @@ impl DetailLimit {
     pub fn new(max_items: usize) -> DetailLimit {
         DetailLimit {
             max_items,
-            is_reduced: Cell::new(false),
+            is_reduced: AtomicBool::new(false),
         }
     }
 
@@ -38,12 +47,12 @@ impl DetailLimit {
     pub fn downsample_to<T>(&self, max: usize, items: impl IntoIterator<Item = T>) -> Vec<T> {
         let all = Vec::from_iter(items);
         let step = all.len().div_ceil(max).max(1);
-        self.is_reduced.set(self.is_reduced.get() || step > 1);
+        self.is_reduced.fetch_or(step > 1, Ordering::Relaxed);
         all.into_iter().step_by(step).collect()
     }
 
     /// Returns `true` if any sample so far has omitted an item.
     pub fn has_omitted_items(&self) -> bool {
-        self.is_reduced.get()
+        self.is_reduced.load(Ordering::Relaxed)
     }
 }

@@ -37,6 +37,8 @@ impl Synthetic {
             replay_command: REPLAY,
             title: "raft-unfenced",
             partial_line_bytes: 0,
+            // Tests change the events between two reports.
+            facts: Box::leak(Box::default()),
         }
     }
 }

@@ -149,6 +149,7 @@ impl Story {
             replay_command: "",
             title: "",
             partial_line_bytes: 0,
+            facts: &Default::default(),
         };
         Reading::of(&run)
     }
