@@ -13,16 +13,22 @@ type Subject = (usize, Option<String>, Option<String>);
 /// A write with its outcome.
 #[derive(Clone, Debug)]
 pub struct SeenWrite {
+    /// Host that sent the write.
     pub host: Name,
+    /// Event that has the outcome.
     pub at: Position,
+    /// Content of this event.
     pub write: WriteEvent,
 }
 
 /// The course of one fault.
 #[derive(Debug)]
 pub struct Catch {
+    /// What the fault does to a write.
     pub kind: WriteFault,
+    /// Host whose writes the fault catches.
     pub host: Name,
+    /// Time of the request for the injection.
     pub injected: Nanos,
     /// The longest time between two writes before the first such fault: of this host, or else of any hosts.
     pub write_gap: Nanos,
@@ -50,6 +56,7 @@ impl Catch {
         self.rivals.get(&self.subject(write))?.as_ref()
     }
 
+    /// Returns `true` if any caught write has a rival: see [`Catch::rival_of`].
     pub fn has_rival(&self) -> bool {
         self.rivals.values().any(Option::is_some)
     }
@@ -119,15 +126,16 @@ impl Gaps {
 }
 
 impl CaughtWrites {
+    /// Processes the next event of the history.
     pub fn apply_event(&mut self, event: &Event, shape: LeaderShape) {
         let at = event.position();
-        match (&event.body, &event.body, event.kind) {
-            (Body::WriteHeld(_, write), ..) => {
+        match (&event.body, event.kind) {
+            (Body::WriteHeld(_, write), _) => {
                 if let Some(catch) = write.fault.and_then(|fault| self.0.get_mut(&fault)) {
                     catch.add_subject(write, at);
                 }
             }
-            (Body::Wrote(host, write), ..) => {
+            (Body::Wrote(host, write), _) => {
                 if self.0.is_empty() {
                     self.1.add(*host, at.time);
                 }
@@ -138,7 +146,7 @@ impl CaughtWrites {
                     }
                 }
             }
-            (_, Body::Fault(step), Kind::Invoke) => {
+            (Body::Fault(step), Kind::Invoke) => {
                 if let Some((kind, &host)) = step.action.write_fault().zip(step.targets.first()) {
                     let catch = Catch {
                         kind,
@@ -154,7 +162,7 @@ impl CaughtWrites {
                     self.0.insert(step.fault, catch);
                 }
             }
-            (_, Body::Heal(step), Kind::Invoke) => {
+            (Body::Heal(step), Kind::Invoke) => {
                 if let Some(catch) = self.0.get_mut(&step.fault) {
                     catch.released.get_or_insert(at);
                 }

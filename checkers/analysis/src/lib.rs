@@ -2,7 +2,6 @@
 //!
 //! This crate is a part of the program `splitbrain`, and has no stable interface.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![doc(hidden)]
 
 pub mod activity;
 pub mod caught_writes;

@@ -5,6 +5,7 @@
 //! silent, and gets a lock that another one has held since its own last grant. Readers get a step-down and an election
 //! with the position of this grant, and higher numbers for the later reigns of this process. The first line can come
 //! before the event of the grant, so a line after such a silence is a return too if that lock is free.
+use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::witness::{LockChange, LockEvent};
 use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Plan, Process, Reign};
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,7 +82,8 @@ fn is_unusual(first: Nanos, second: Nanos, third: Nanos) -> bool {
 impl Returns {
     /// Returns `None` if the plan has another signal, no witness, or several leaders.
     pub(crate) fn of(plan: &Plan) -> Option<Returns> {
-        (is_work_the_signal(plan) && plan.has_witnesses() && plan.shape().is_single()).then(Returns::default)
+        let shape = plan.shape();
+        (is_work_the_signal(plan, shape) && plan.has_witnesses() && shape.is_single()).then(Returns::default)
     }
 
     /// Passes the changes of the reigns that precede `event` to `visit`, and then the event itself.
@@ -172,10 +174,10 @@ impl Returns {
 }
 
 /// Returns `true` if an observer answers that its replica leads only after a further line of work.
-pub(crate) fn is_work_the_signal(plan: &Plan) -> bool {
+pub(crate) fn is_work_the_signal(plan: &Plan, shape: LeaderShape) -> bool {
     let signal = plan.deploy.judged_signal();
     signal.is_some_and(|signal| signal.work.is_some() && signal.elected.is_none() && !signal.is_sampled())
-        && plan.shape().has_leaders()
-        && !plan.shape().follows_writes()
+        && shape.has_leaders()
+        && !shape.follows_writes()
         && !plan.deploy.leads_by_writes()
 }

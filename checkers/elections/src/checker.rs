@@ -24,12 +24,14 @@ pub(crate) enum Topic {
     Applied,
     /// The injection, verification or healing of a fault.
     Fault,
+    /// A host has logged a line of work.
+    Work,
 }
 
 impl Topic {
-    const ALL: [Topic; 7] = {
+    const ALL: [Topic; 8] = {
         use Topic::*;
-        [Query, Follower, Leader, Write, Register, Applied, Fault]
+        [Query, Follower, Leader, Write, Register, Applied, Fault, Work]
     };
 
     fn of_event(event: &Event, state: &State) -> Option<Topic> {
@@ -41,6 +43,7 @@ impl Topic {
             (Body::Get { .. } | Body::Set { .. } | Body::Cas { .. }, _) => Topic::Register,
             (Body::Applied { .. }, _) => Topic::Applied,
             (Body::Fault(_) | Body::Verify(_) | Body::Heal(_), _) => Topic::Fault,
+            (Body::Worked { .. } | Body::KeyWorked { .. }, _) => Topic::Work,
             _ => return None,
         })
     }
@@ -144,7 +147,7 @@ impl Judge {
 
     /// Like `new`, but every checker receives every event.
     #[cfg(test)]
-    pub(crate) fn without_topics(header: &splitbrain_core::Header) -> Judge {
+    pub(crate) fn without_topics(header: &Header) -> Judge {
         let mut judge = Judge::new(header.clone());
         judge.receivers.fill((0..judge.checkers.len()).collect());
         judge
@@ -221,9 +224,8 @@ impl Judge {
         if let Some(keyed) = keyed {
             let checkers = self.checkers[..verdicts.len()].iter().map(|(info, _)| *info);
             let checkers = Vec::from_iter(checkers.filter(|info| keys::scope(info.name).is_some()));
-            let (header, shape) = (&self.state.header, self.state.shape.of_one_key());
             keys::merge(&keyed, &self.state, &mut verdicts, |key| {
-                let mut judge = Judge::with(State::of_shape(header.clone(), shape), &checkers);
+                let mut judge = Judge::with(self.state.for_key(), &checkers);
                 keyed.replay(key, |event| judge.process_event(event));
                 judge.state.grants = self.state.grants.clone();
                 judge.state.writes = self.state.writes.clone();

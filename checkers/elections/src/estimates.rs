@@ -21,7 +21,7 @@ pub(crate) fn lease_bound(header: &Header) -> Option<Nanos> {
 pub(crate) fn label(mut verdict: Verdict, header: &Header) -> Verdict {
     for anomaly in &mut verdict.anomalies {
         let guarantee = anomaly.guarantee;
-        let promise = header.promises.iter().find(|p| guarantee == p.guarantee.into());
+        let promise = header.promises.iter().find(|p| guarantee == p.guarantee);
         let Some(bound) = promise.filter(|p| p.is_estimate).and_then(|p| p.time_bound) else {
             continue;
         };

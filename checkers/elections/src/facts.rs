@@ -25,13 +25,12 @@ pub(crate) struct Fact {
 
 /// States a fact of the default kind of `guarantee`, which lasts from its first event to its last one.
 pub(crate) fn fact(
-    guarantee: impl Into<Guarantee>,
+    guarantee: Guarantee,
     title: String,
     story: Vec<String>,
     evidence: &[Position],
     hosts: &[Name],
 ) -> Fact {
-    let guarantee = guarantee.into();
     let hosts: BTreeSet<Name> = hosts.iter().copied().collect();
     let evidence: BTreeSet<Position> = evidence.iter().copied().collect();
     Fact {

@@ -33,7 +33,7 @@ struct Gap {
 }
 
 fn applies(state: &State) -> bool {
-    let (deploy, shape) = (&state.header.plan.deploy, state.header.plan.shape());
+    let (deploy, shape) = (&state.header.plan.deploy, state.plan_shape);
     deploy
         .judged_signal()
         .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled())

@@ -145,7 +145,7 @@ impl Linearizable {
 
     fn counterexample(&self, operations: &[Operation], calls: &[Call<RegisterOp>]) -> Fact {
         Fact {
-            guarantee: self.guarantee.into(),
+            guarantee: self.guarantee,
             ..counterexample(operations, calls, &self.values)
         }
     }

@@ -167,7 +167,7 @@ impl Majority {
 
 impl Checker for Progress {
     fn topics(&self) -> &'static [Topic] {
-        &[Topic::Follower, Topic::Leader, Topic::Fault]
+        &[Topic::Follower, Topic::Leader, Topic::Fault, Topic::Work]
     }
 
     fn process_event(&mut self, event: &Event, state: &State) {

@@ -45,7 +45,10 @@ pub(crate) struct StrongEvidence {
 pub(crate) struct State {
     /// The states of all keys share the header.
     pub header: Rc<Header>,
+    /// The shape of the history that is judged. That of one key is a cluster.
     pub shape: LeaderShape,
+    /// The shape of the whole run.
+    pub plan_shape: LeaderShape,
     pub beliefs: Beliefs,
     holders: Holders,
     /// Number of the elections of all keys. It is known at the end of a history with keys.
@@ -109,19 +112,25 @@ pub(crate) struct State {
 impl State {
     pub fn new(header: Header) -> State {
         let shape = header.plan.shape();
-        State::of_shape(Rc::new(header), shape)
+        State::of_shape(Rc::new(header), shape, shape)
     }
 
-    pub fn of_shape(shared: Rc<Header>, shape: LeaderShape) -> State {
+    /// Returns the first state of one key of this run.
+    pub fn for_key(&self) -> State {
+        State::of_shape(self.header.clone(), self.plan_shape.of_one_key(), self.plan_shape)
+    }
+
+    fn of_shape(shared: Rc<Header>, shape: LeaderShape, plan_shape: LeaderShape) -> State {
         let header = &*shared;
         let storage = header.hosts.iter().find(|host| host.role == HostRole::Storage);
         State {
             storage: storage.map(|host| host.name),
             header: shared.clone(),
             shape,
+            plan_shape,
             beliefs: Beliefs::default(),
             holders: match shape.is_cluster() {
-                true => Holders::of_shape(shape, &header.plan),
+                true => Holders::of_shape(shape, plan_shape, header.plan.subject()),
                 false => Holders::default(),
             },
             key_elections: None,
@@ -189,7 +198,11 @@ impl State {
         }
         if matches!(
             event.body,
-            Body::Applied { .. } | Body::Stored { .. } | Body::Write { .. }
+            Body::Applied { .. }
+                | Body::Stored { .. }
+                | Body::Write { .. }
+                | Body::Worked { .. }
+                | Body::KeyWorked { .. }
         ) {
             self.belief_from_event = None;
         } else if event.body.is_operation() {
@@ -228,7 +241,7 @@ impl State {
         self.caught_steps.apply_event(event, self.shape);
         Rc::make_mut(&mut self.grants).apply_event(event);
         if matches!(event.body, Body::Wrote(..) | Body::Requested { .. } | Body::Unread(..)) {
-            Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan);
+            Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan, self.plan_shape);
         }
         match &event.body {
             Body::Invariant(host, check) => self.invariants.push((at, *host, check.as_ref().clone())),
@@ -445,7 +458,7 @@ impl State {
     /// `None` if epochs are expected, because a built-in system or the user's plan promises the guarantee.
     pub fn verdict_without_epochs(&self, guarantee: Guarantee) -> Option<Verdict> {
         let (plan, reigns) = (&self.header.plan, self.beliefs.reigns());
-        let is_assumed = plan.system == deploy::SYSTEM_NAME && !plan.deploy.promises.contains_key(&guarantee.into());
+        let is_assumed = plan.system == deploy::SYSTEM_NAME && !plan.deploy.promises.contains_key(&guarantee);
         let is_optional = is_assumed || self.promise_for(guarantee).is_none();
         (is_optional && !reigns.is_empty() && reigns.iter().all(|reign| reign.claim.epoch.is_none()))
             .then(|| Verdict::not_applicable(guarantee.name(), "the election has no epochs"))

@@ -19,7 +19,7 @@ macro_rules! table {
             pub fn can_break(self, guarantee: Guarantee) -> bool {
                 use Guarantee::*;
                 match self {
-                    $(Kind::$Kind => [$(Guarantee::from($guarantee)),+].contains(&guarantee),)+
+                    $(Kind::$Kind => [$($guarantee),+].contains(&guarantee),)+
                 }
             }
         }
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn each_guarantee_has_a_row() {
-        for guarantee in Guarantee::ALL.into_iter() {
+        for guarantee in Guarantee::ALL {
             assert!(Kind::of(guarantee).can_break(guarantee));
         }
     }

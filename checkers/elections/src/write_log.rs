@@ -3,6 +3,7 @@ use crate::figures::count;
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::unread::UnreadConnections;
 use splitbrain_core::deploy::has_group;
+use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::steps::Disturbance;
 use splitbrain_core::writes::{UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
 use splitbrain_core::{Body, Event, FaultKind, Guarantee, Header, Name, Nanos, Plan};
@@ -38,6 +39,8 @@ pub(crate) struct WriteLog {
     last_work: BTreeMap<(Name, String), Nanos>,
     /// The times between two such writes that are longer than `idle`.
     silences: Vec<(Name, Nanos, Nanos)>,
+    /// The result of [`Plan::write_idle`], which is too slow for each write.
+    idle: Option<Nanos>,
 }
 
 #[derive(Clone, Default)]
@@ -86,10 +89,10 @@ fn describe((host, traffic): &(Name, UnreadTraffic)) -> String {
 }
 
 impl WriteLog {
-    pub fn apply_event(&mut self, event: &Event, plan: &Plan) {
+    pub fn apply_event(&mut self, event: &Event, plan: &Plan, shape: LeaderShape) {
         self.connections.apply_event(event);
         match &event.body {
-            Body::Wrote(host, write) => self.add(*host, write, event.time, plan),
+            Body::Wrote(host, write) => self.add(*host, write, event.time, plan, shape),
             Body::Requested { kind, .. } => _ = self.kinds.insert(kind.clone()),
             // A tap that only reads the steps misses no write.
             Body::Unread(host, traffic) if !plan.deploy.write_patterns().is_empty() => {
@@ -115,7 +118,7 @@ impl WriteLog {
         }
     }
 
-    fn add(&mut self, host: Name, write: &WriteEvent, time: Nanos, plan: &Plan) {
+    fn add(&mut self, host: Name, write: &WriteEvent, time: Nanos, plan: &Plan, shape: LeaderShape) {
         self.last.insert(host, time);
         self.receivers.extend(write.to);
         let is_unjudged = write.outcome == WriteOutcome::Info;
@@ -144,11 +147,11 @@ impl WriteLog {
         matches.groups.extend(write.key.as_ref().map(|_| "key"));
         matches.groups.extend(write.job.as_ref().map(|_| "job"));
         matches.groups.extend(write.token.map(|_| "token"));
-        if plan.shape().has_only_writers()
+        if shape.has_only_writers()
             && write.is_work()
-            && let Some(key) = plan.shape().key_of(write)
+            && let Some(key) = shape.key_of(write)
             && let Some(last) = self.last_work.insert((host, key.to_string()), write.sent)
-            && write.sent > last + plan.write_idle()
+            && write.sent > last + *self.idle.get_or_insert_with(|| plan.write_idle())
         {
             self.silences.push((host, last, write.sent));
         }

@@ -40,7 +40,7 @@ impl Activity {
     /// Creates the empty timeline of a history with this shape.
     pub fn new(header: &Header, shape: LeaderShape) -> Activity {
         Activity {
-            work: WorkLog::new(&header.plan),
+            work: WorkLog::new(&header.plan, shape),
             has_work: header.plan.deploy.has_work(),
             jobs: (shape.has_jobs() || shape.is_turns()).then(|| JobLog::new(header)),
             turns: shape.is_turns().then(|| TurnLog::new(&header.plan)),

@@ -29,11 +29,15 @@ const MIN_GUARDED: usize = 3;
 /// A request, a line or a grant, with the bounds of its time.
 #[derive(Clone, Debug)]
 pub struct Mark {
+    /// Event that shows it.
     pub at: Position,
+    /// Earliest time at which it can have happened.
     pub earliest: Nanos,
+    /// Latest time at which it can have happened.
     pub latest: Nanos,
     /// The line, the request without its values, or the name of the lock.
     pub text: String,
+    /// Whether it is a log line.
     pub is_line: bool,
     /// Position of a request among those of its host.
     order: Option<u64>,
@@ -44,28 +48,39 @@ pub struct Mark {
 /// The write that ends a turn.
 #[derive(Clone, Debug)]
 pub struct TurnWrite {
+    /// Whether the server has accepted the write.
     pub outcome: WriteOutcome,
+    /// What the write has changed, if its answer shows this.
     pub change: Option<WriteChange>,
+    /// Protocol of the request.
     pub protocol: WriteProtocol,
+    /// Server that got the write.
     pub to: Option<Name>,
+    /// Database that the request has used.
     pub database: Option<String>,
 }
 
 /// An accepted step that changes something, and is no work.
 #[derive(Clone, Debug)]
 pub struct Change {
+    /// Event that shows the step.
     pub at: Position,
+    /// Time at which the request was sent.
     pub sent: Nanos,
+    /// Server that got the request.
     pub to: Option<Name>,
+    /// Name of the step.
     pub step: String,
 }
 
 /// One short use of a lock.
 #[derive(Clone, Debug)]
 pub struct Turn {
+    /// Host that took the turn.
     pub host: Name,
     /// `None` if the run does not show the begin.
     pub begin: Option<Mark>,
+    /// The work that ends the turn.
     pub end: Mark,
     /// `None` if the end is a line.
     pub write: Option<TurnWrite>,

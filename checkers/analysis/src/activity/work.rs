@@ -19,6 +19,7 @@ use crate::fault_log::FaultLog;
 use crate::returns::is_work_the_signal;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::event::Position;
+use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::writes::WriteEvent;
 use splitbrain_core::{Body, Event, Name, Nanos, Plan, SmallMap};
 use std::collections::VecDeque;
@@ -149,10 +150,10 @@ impl Worker {
 }
 
 impl WorkLog {
-    pub(super) fn new(plan: &Plan) -> WorkLog {
+    pub(super) fn new(plan: &Plan, shape: LeaderShape) -> WorkLog {
         let signal = plan.deploy.judged_signal();
         WorkLog {
-            is_signal: is_work_the_signal(plan),
+            is_signal: is_work_the_signal(plan, shape),
             delay: signal.map(Observe::line_delay).unwrap_or_default(),
             hold: signal.map(Observe::hold).unwrap_or_default(),
             ..WorkLog::default()

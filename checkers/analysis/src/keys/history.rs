@@ -25,45 +25,66 @@ pub struct KeyedHistory {
     /// The events of all keys, except their work lines. With a list for each key, many keys would spend most of their
     /// time in the allocator.
     own: Vec<Event>,
-    work: WorkLog,
-    keys: BTreeMap<String, OfKey>,
+    work: WorkTexts,
+    keys: KeyMap,
     shared: Vec<Event>,
     hosts: BTreeMap<Name, Answers>,
     requests: BTreeMap<u32, Position>,
 }
 
-/// Positions in `own` and in `work`.
+/// Finds a key for each event. A search in a tree of many keys would take most of the time of [`KeyedHistory::push`].
+#[expect(clippy::disallowed_types, reason = "the only iteration sorts its result")]
+type KeyMap = std::collections::HashMap<String, OfKey>;
+
 #[derive(Default)]
 struct OfKey {
+    /// Positions in `own`.
     own: Vec<usize>,
-    work: Vec<usize>,
+    /// The lines of one key lie together, so that a replay finds them in the cache.
+    work: Vec<Work>,
 }
 
-/// The `worked` events of all keys. They are most of a history, and need a tenth of the memory in this form.
+/// A `worked` event. Such events are most of a history, and need a tenth of the memory in this form.
+#[derive(Clone, Copy)]
+struct Work {
+    at: Position,
+    /// Numbers in [`WorkTexts`].
+    host: u32,
+    line: u32,
+    /// Number of the earlier answers of the host. A replay would otherwise search for it at each line.
+    answers: u32,
+}
+
+/// The hosts and the lines of the work of all keys.
 #[derive(Default)]
-struct WorkLog {
-    /// Each event, with the numbers of its host and of its line.
-    events: Vec<(Position, u32, u32)>,
+struct WorkTexts {
     hosts: Vec<Name>,
     text: String,
     /// The end of each line in `text`.
     ends: Vec<usize>,
 }
 
-impl WorkLog {
-    /// Adds an event. `previous` is the last event of its key, which often has the same line.
-    fn push(&mut self, at: Position, host: Name, line: &str, previous: Option<usize>) {
-        let host = self.hosts.iter().position(|it| *it == host).unwrap_or_else(|| {
+impl WorkTexts {
+    /// Stores the texts of an event. `previous` is the last event of its key, which often has the same line.
+    fn add(&mut self, at: Position, host: Name, line: &str, answers: u32, previous: Option<&Work>) -> Work {
+        let host = self.hosts.iter().position(|known| *known == host).unwrap_or_else(|| {
             self.hosts.push(host);
             self.hosts.len() - 1
         });
-        let known = previous.map(|it| self.events[it].2).filter(|it| self.line(*it) == line);
+        let known = previous
+            .map(|work| work.line)
+            .filter(|number| self.line(*number) == line);
         let line = known.unwrap_or_else(|| {
             self.text += line;
             self.ends.push(self.text.len());
             self.ends.len() as u32 - 1
         });
-        self.events.push((at, host as u32, line));
+        Work {
+            at,
+            host: host as u32,
+            line,
+            answers,
+        }
     }
 
     fn line(&self, number: u32) -> &str {
@@ -71,16 +92,16 @@ impl WorkLog {
         &self.text[start..self.ends[number as usize]]
     }
 
-    fn host(&self, position: usize) -> Name {
-        self.hosts[self.events[position].1 as usize]
+    fn host(&self, work: &Work) -> Name {
+        self.hosts[work.host as usize]
     }
 
-    fn event(&self, position: usize) -> Event {
-        let (at, _, line) = self.events[position];
-        let (host, line) = (self.host(position), self.line(line).to_string());
+    fn event(&self, work: &Work) -> Event {
+        let host = self.host(work);
+        let line = self.line(work.line).to_string();
         Event {
-            index: at.index,
-            time: at.time,
+            index: work.at.index,
+            time: work.at.time,
             process: Process::Host(host),
             kind: Kind::Info,
             body: Body::Worked { host, line },
@@ -92,7 +113,7 @@ impl WorkLog {
 #[derive(Default)]
 struct Answers {
     all: Vec<Answer>,
-    /// The index of each answer. Each event of a key searches this list, which is small enough for a cache.
+    /// The index of each answer. Each change of a key searches this list, which is small enough for a cache.
     indices: Vec<u64>,
     /// Positions in `all` of the answers that each key gets.
     needed: Vec<usize>,
@@ -118,7 +139,7 @@ impl KeyedHistory {
             has_too_many_keys: false,
             keeps_work_of: None,
             own: Vec::new(),
-            work: WorkLog::default(),
+            work: WorkTexts::default(),
             shared: Vec::new(),
             hosts: BTreeMap::new(),
             requests: BTreeMap::new(),
@@ -145,12 +166,11 @@ impl KeyedHistory {
         } = event.body
         {
             if self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key)) {
-                let (position, mut previous) = (self.work.events.len(), None);
-                self.change_key(key, |key| {
-                    previous = key.work.last().copied();
-                    key.work.push(position);
+                let answers = self.hosts.get(&host).map_or(0, |answers| answers.all.len() as u32);
+                self.change_key(key, |key, texts| {
+                    let work = texts.add(event.position(), host, line, answers, key.work.last());
+                    key.work.push(work);
                 });
-                self.work.push(event.position(), host, line, previous);
             }
             return;
         }
@@ -160,7 +180,7 @@ impl KeyedHistory {
         {
             if self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key)) {
                 let position = self.own.len();
-                self.change_key(key, |key| key.own.push(position));
+                self.change_key(key, |key, _| key.own.push(position));
                 self.own.push(Event::clone(event));
             }
             return;
@@ -171,7 +191,7 @@ impl KeyedHistory {
             }
             self.holders.apply_event(event);
             let position = self.own.len();
-            self.change_key(key, |key| key.own.push(position));
+            self.change_key(key, |key, _| key.own.push(position));
             self.own.push(Event {
                 body,
                 error: None,
@@ -192,10 +212,10 @@ impl KeyedHistory {
         self.shared.push(Event::clone(event));
     }
 
-    fn change_key(&mut self, name: &str, change: impl FnOnce(&mut OfKey)) {
+    fn change_key(&mut self, name: &str, change: impl FnOnce(&mut OfKey, &mut WorkTexts)) {
         match self.keys.get_mut(name) {
-            Some(key) => change(key),
-            None => change(self.keys.entry(name.to_string()).or_default()),
+            Some(key) => change(key, &mut self.work),
+            None => change(self.keys.entry(name.to_string()).or_default(), &mut self.work),
         }
         self.has_too_many_keys = self.keys.len() > MAX_KEYS;
     }
@@ -239,7 +259,7 @@ impl KeyedHistory {
     /// Returns the keys. Numbers are in ascending order.
     pub fn keys(&self) -> Vec<&str> {
         let mut keys = Vec::from_iter(self.keys.keys().map(String::as_str));
-        keys.sort_by_key(|key| key.len());
+        keys.sort_unstable_by_key(|key| (key.len(), *key));
         keys
     }
 
@@ -251,17 +271,17 @@ impl KeyedHistory {
 
     /// Returns the positions of all events that only `key` has, in ascending order.
     pub fn positions_of(&self, key: &str) -> Vec<Position> {
-        let work = self.work_of(key).iter().map(|at| self.work.events[*at].0);
+        let work = self.work_of(key).iter().map(|work| work.at);
         let mut all = Vec::from_iter(self.changes_of(key).into_iter().map(Event::position).chain(work));
         all.sort();
         all
     }
 
-    fn work_of(&self, key: &str) -> &[usize] {
+    fn work_of(&self, key: &str) -> &[Work] {
         self.keys.get(key).map_or(&[], |key| &key.work)
     }
 
-    /// Passes the history of `key` to `visit`. Its only added events are writes.
+    /// Passes the history of `key` to `visit`. Of the events that name a key, only the writes keep it.
     pub fn replay(&self, key: &str, mut visit: impl FnMut(&Event)) {
         self.replay_to(key, &mut |event| visit(event));
     }
@@ -269,62 +289,71 @@ impl KeyedHistory {
     /// Without type parameters, the callers do not compile this function again.
     fn replay_to(&self, key: &str, visit: &mut dyn FnMut(&Event)) {
         let (own, work) = (self.changes_of(key), self.work_of(key));
-        let index_of = |work: &usize| self.work.events[*work].0.index;
         // A key that the plan does not list may not exist before its first event.
-        let first = (own.first().map(|event| event.index).into_iter()).chain(work.first().map(index_of));
+        let first = (own.first().map(|event| event.index).into_iter()).chain(work.first().map(|work| work.at.index));
         let first = first.min().filter(|_| !self.holders.is_declared(key));
-        let mut changes = Vec::from_iter(self.shared.iter().chain(own));
-        changes.sort_by_key(|event| event.index);
-        let steps = || {
-            let (mut changes, mut work) = (changes.iter().peekable(), work.iter().peekable());
-            std::iter::from_fn(move || {
-                let before = changes.peek().map_or(u64::MAX, |change| change.index);
-                match work.next_if(|work| index_of(work) < before) {
-                    Some(work) => Some((index_of(work), Step::Work(*work))),
-                    None => changes.next().map(|change| (before, Step::Change(change))),
-                }
-            })
-        };
+        let changes = self
+            .shared
+            .iter()
+            .chain(own)
+            .map(|event| (event.index, Step::Change(event)));
+        let work = work.iter().map(|work| (work.at.index, Step::Work(work)));
+        let mut steps: Vec<(u64, Step)> = changes.chain(work).collect();
+        // This sort only merges, because each part is in order. A change precedes the work with the same index.
+        steps.sort_by_key(|(index, _)| *index);
         let mut selection = Selection::new(self, first.unwrap_or(0));
-        for (index, step) in steps() {
+        for (_, step) in &steps {
             match step {
-                Step::Work(work) => selection.advance_to_work(index, self.work.host(work)),
+                Step::Work(work) => selection.advance_to_work(work),
                 Step::Change(event) => selection.advance_to(event),
             }
         }
         selection.select_for_all(u64::MAX);
         let mut answers = selection.events;
-        answers.sort_unstable_by_key(|(at, ..)| *at);
-        let mut steps = steps().peekable();
-        let mut visit_before = |end: u64, visit: &mut dyn FnMut(&Event)| {
-            while let Some((_, step)) = steps.next_if(|(index, _)| *index < end) {
-                match step {
-                    Step::Work(work) => visit(&self.work.event(work)),
-                    Step::Change(event) => visit(event),
-                }
+        answers.sort_by_key(|answer| answer.at.index);
+        let mut answers = answers.into_iter().peekable();
+        for (index, step) in steps {
+            while let Some(answer) = answers.next_if(|answer| answer.at.index <= index) {
+                visit(&answer.to_event());
             }
-        };
-        for (at, kind, client, host, claim) in answers {
-            visit_before(at.index, visit);
-            let answer = (kind == Kind::Ok).then(|| status(claim));
-            visit(&Event {
-                index: at.index,
-                time: at.time,
-                process: Process::Client(client),
-                kind,
-                body: Body::Observe { host, answer },
-                error: None,
-            });
+            match step {
+                Step::Work(work) => visit(&self.work.event(work)),
+                Step::Change(event) => visit(event),
+            }
         }
-        visit_before(u64::MAX, visit);
+        answers.for_each(|answer| visit(&answer.to_event()));
     }
 }
 
 /// An event in the history of a key that is no answer.
 enum Step<'a> {
-    /// Position in the [`WorkLog`].
-    Work(usize),
+    Work(&'a Work),
     Change(&'a Event),
+}
+
+/// The request or the answer of an `observe` that a key gets.
+struct Selected {
+    at: Position,
+    kind: Kind,
+    client: u32,
+    host: Name,
+    claim: Option<Claim>,
+}
+
+impl Selected {
+    fn to_event(&self) -> Event {
+        Event {
+            index: self.at.index,
+            time: self.at.time,
+            process: Process::Client(self.client),
+            kind: self.kind,
+            body: Body::Observe {
+                host: self.host,
+                answer: (self.kind == Kind::Ok).then(|| status(self.claim)),
+            },
+            error: None,
+        }
+    }
 }
 
 fn status(claim: Option<Claim>) -> Status {
@@ -344,7 +373,7 @@ struct Selection<'a> {
     /// Index of the event before which the key gets no answers.
     first: u64,
     highest: Epoch,
-    events: Vec<(Position, Kind, u32, Name, Option<Claim>)>,
+    events: Vec<Selected>,
 }
 
 struct Cursor<'a> {
@@ -352,13 +381,20 @@ struct Cursor<'a> {
     answers: &'a Answers,
     /// Number of the answers that are decided.
     passed: usize,
+    /// Number of the answers before the current change.
+    due: usize,
     claim: Option<Claim>,
 }
 
 impl Cursor<'_> {
     /// Returns the number of answers before the event `index`, and at least those that are decided.
     fn count_before(&self, index: u64) -> usize {
-        self.passed + self.answers.indices[self.passed..].partition_point(|answer| *answer < index)
+        let rest = &self.answers.indices[self.passed..];
+        // Often, no answer lies between two steps of the selection.
+        if rest.first().is_none_or(|next| *next >= index) {
+            return self.passed;
+        }
+        self.passed + rest.partition_point(|answer| *answer < index)
     }
 }
 
@@ -368,6 +404,7 @@ impl<'a> Selection<'a> {
             host: *host,
             answers,
             passed: answers.indices.partition_point(|answer| *answer < first),
+            due: 0,
             claim: None,
         };
         Selection {
@@ -379,10 +416,11 @@ impl<'a> Selection<'a> {
         }
     }
 
-    fn advance_to_work(&mut self, index: u64, host: Name) {
+    fn advance_to_work(&mut self, work: &Work) {
+        let host = self.history.work.host(work);
         match self.hosts.iter().position(|cursor| cursor.host == host) {
-            Some(own) => self.select(own, index),
-            None => self.select_for_all(index),
+            Some(own) => self.select(own, work.answers as usize),
+            None => self.select_for_all(work.at.index),
         }
     }
 
@@ -413,32 +451,31 @@ impl<'a> Selection<'a> {
     }
 
     fn select_for_all(&mut self, before: u64) {
-        let last = |cursor: &Cursor| {
-            Some(
-                cursor.answers.all[cursor.passed..cursor.count_before(before)]
-                    .last()?
-                    .at,
-            )
+        for cursor in &mut self.hosts {
+            cursor.due = cursor.count_before(before);
+        }
+        let last = |cursor: &Cursor| cursor.answers.indices[cursor.passed..cursor.due].last().copied();
+        let Some(earliest) = self.hosts.iter().filter_map(last).min() else {
+            return;
         };
-        let earliest = self.hosts.iter().filter_map(last).min();
         for n in 0..self.hosts.len() {
             // Without an earlier answer of the leader, the answers of the others would show a time without a leader.
-            if let Some(earliest) = earliest.filter(|_| self.hosts[n].claim.is_some()) {
-                self.select(n, earliest.index);
+            if self.hosts[n].claim.is_some() {
+                self.select(n, self.hosts[n].count_before(earliest));
             }
-            self.select(n, before);
+            self.select(n, self.hosts[n].due);
         }
     }
 
-    /// Decides about the answers of one host before the event `before`.
-    fn select(&mut self, host: usize, before: u64) {
+    /// Decides about the first `end` answers of one host.
+    fn select(&mut self, host: usize, end: usize) {
+        let start = self.hosts[host].passed;
+        if start >= end {
+            return;
+        }
         let leaders = self.hosts.iter().filter(|cursor| cursor.claim.is_some()).count();
         let is_contested = self.history.needs_all_answers || leaders > self.history.holders.shape().holders();
         let cursor = &mut self.hosts[host];
-        let (start, end) = (cursor.passed, cursor.count_before(before));
-        if start == end {
-            return;
-        }
         let needs_all = (cursor.claim).is_some_and(|claim| is_contested || claim.epoch < self.highest);
         let rest = if needs_all { start..end } else { end - 1..end };
         let needed = &cursor.answers.needed;
@@ -446,10 +483,15 @@ impl<'a> Selection<'a> {
         let needed = needed.map(|same| same[0]).take_while(|n| *n < rest.start);
         for answer in needed.chain(rest.clone()).map(|n| cursor.answers.all[n]) {
             let kind = if answer.has_status { Kind::Ok } else { Kind::Fail };
-            self.events.extend([
-                (answer.invoked, Kind::Invoke, answer.client, cursor.host, None),
-                (answer.at, kind, answer.client, cursor.host, cursor.claim),
-            ]);
+            let selected = |at, kind| Selected {
+                at,
+                kind,
+                client: answer.client,
+                host: cursor.host,
+                claim: cursor.claim,
+            };
+            self.events.push(selected(answer.invoked, Kind::Invoke));
+            self.events.push(selected(answer.at, kind));
         }
         cursor.passed = end;
     }

@@ -67,15 +67,15 @@ impl Holders {
             has_declared_keys: declared.is_some(),
             min_recovery: MIN_RECOVERY.max(timeout.unwrap_or_default()),
             keys: names.map(|name| (name, key.clone())).collect(),
-            ..Holders::of_shape(shape, plan)
+            ..Holders::of_shape(shape, shape, plan.subject())
         }
     }
 
-    /// Like [`Holders::new`], for a history of this shape without declared keys.
-    pub fn of_shape(shape: LeaderShape, plan: &Plan) -> Holders {
+    /// Like [`Holders::new`], for a history without declared keys. The `shape` of one key differs from `plan_shape`.
+    pub fn of_shape(shape: LeaderShape, plan_shape: LeaderShape, subject: Subject) -> Holders {
         Holders {
             shape,
-            is_active: plan.subject() != Subject::Candidates || !plan.shape().is_single(),
+            is_active: subject != Subject::Candidates || !plan_shape.is_single(),
             has_declared_keys: false,
             min_recovery: MIN_RECOVERY,
             keys: BTreeMap::new(),

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The course of one fault.
 #[derive(Clone, Debug)]
 pub struct StepCatch {
+    /// The step, and what the fault does to it.
     pub fault: StepFault,
+    /// Time of the request for the injection.
     pub injected: Nanos,
     /// The first request that any target has sent. It has its outcome once that is known.
     pub caught: Option<(Name, Position, StepEvent)>,
@@ -27,6 +29,7 @@ pub struct StepCatch {
 }
 
 impl StepCatch {
+    /// Returns the host whose request was caught.
     pub fn host(&self) -> Option<Name> {
         self.caught.as_ref().map(|(host, ..)| *host)
     }
@@ -96,6 +99,7 @@ impl StepCatch {
 pub struct CaughtSteps(pub BTreeMap<u32, StepCatch>);
 
 impl CaughtSteps {
+    /// Processes the next event of the history.
     pub fn apply_event(&mut self, event: &Event, shape: LeaderShape) {
         if let (Body::Fault(step), Kind::Invoke) = (&event.body, event.kind)
             && let Some(fault) = step.action.step_fault()

@@ -5,6 +5,7 @@ use crate::unread::UnreadConnections;
 use crate::writers::with_reigns;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::writes::{WriteOutcome, WriteProtocol};
 use splitbrain_core::{Action, Body, Event, Header, Kind, Name, Nanos};
@@ -28,11 +29,13 @@ pub enum Situation {
 }
 
 impl Situation {
+    /// All situations.
     pub const ALL: [Situation; 6] = {
         use Situation::*;
         [Takeover, Holding, Shutdown, Job, Start, FirstStart]
     };
 
+    /// Returns the name of the situation, for example `first-start`.
     pub fn name(self) -> &'static str {
         match self {
             Situation::Takeover => "takeover",
@@ -48,11 +51,15 @@ impl Situation {
 /// What the requests of one step have shown.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
+    /// Number of the requests.
     pub count: u64,
+    /// Hosts that have sent one.
     pub hosts: BTreeSet<Name>,
     /// Whether one may have changed something.
     pub changes: bool,
+    /// Whether one was work.
     pub is_work: bool,
+    /// Whether one was part of a transaction.
     pub in_transaction: bool,
     /// Number of those that came directly after another step of their host.
     pub follows: u64,
@@ -71,6 +78,7 @@ pub struct Seen {
 /// The steps of some runs.
 #[derive(Clone, Debug, Default)]
 pub struct Learned {
+    /// What each step has shown in each situation.
     pub steps: BTreeMap<(Situation, String), Seen>,
     /// The servers whose connections were not read, with the reasons.
     pub unread: BTreeSet<String>,
@@ -83,6 +91,7 @@ pub struct Learned {
 /// The moments of a run that decide the situation of a request.
 #[derive(Default)]
 struct Moments {
+    shape: LeaderShape,
     beliefs: Beliefs,
     grants: GrantLog,
     unread: UnreadConnections,
@@ -101,11 +110,11 @@ struct Moments {
 }
 
 impl Moments {
-    fn apply_event(&mut self, event: &Event, header: &Header) {
+    fn apply_event(&mut self, event: &Event) {
         self.beliefs.apply_event(event);
         self.grants.apply_event(event);
         self.unread.apply_event(event);
-        if let Some(host) = winner(event, header.plan.shape()) {
+        if let Some(host) = winner(event, self.shape) {
             self.wins.entry(host).or_default().push(event.time);
         }
         match &event.body {
@@ -135,10 +144,7 @@ impl Moments {
 
     /// Returns `None` for the requests of a standby that only waits.
     fn situation(&self, host: Name, time: Nanos, header: &Header) -> Option<Situation> {
-        let (timeout, is_single) = (
-            header.failure_timeout(),
-            header.plan.shape().is_single() && !self.has_turns,
-        );
+        let (timeout, is_single) = (header.failure_timeout(), self.shape.is_single() && !self.has_turns);
         let leads = |at: Nanos| {
             let mut own = self.beliefs.reigns().iter().filter(|it| it.host == host);
             own.any(|it| it.first_evidence.time <= at && it.end.as_ref().is_none_or(|(end, _)| at <= end.time))
@@ -146,7 +152,7 @@ impl Moments {
         let is_ready = self.ready.get(&host).is_none_or(|ready| *ready <= time);
         let mut shutdowns = self.shutdowns.iter();
         match shutdowns.find(|(own, from, to)| *own == host && (*from..*to).contains(&time)) {
-            _ if header.plan.shape().is_once() => is_ready.then_some(Situation::FirstStart),
+            _ if self.shape.is_once() => is_ready.then_some(Situation::FirstStart),
             Some((_, from, _)) => (is_single && leads(*from)).then_some(Situation::Shutdown),
             None if is_ready && !is_single && self.wins.values().flatten().any(|win| *win <= time + timeout) => {
                 Some(Situation::Job)
@@ -172,10 +178,15 @@ pub fn second_change(steps: &[StepEvent], near: Nanos) -> Option<&StepEvent> {
 }
 
 impl Learned {
+    /// Learns the steps of one history.
     pub fn of(header: &Header, events: &[Event]) -> Learned {
-        let (mut moments, mut learned) = (Moments::default(), Learned::default());
+        let mut moments = Moments {
+            shape: header.plan.shape(),
+            ..Moments::default()
+        };
+        let mut learned = Learned::default();
         with_reigns(&header.plan, events, |event| {
-            moments.apply_event(event, header);
+            moments.apply_event(event);
             if let Body::Unread(_, traffic) = &event.body {
                 learned
                     .unread
@@ -237,7 +248,7 @@ impl Learned {
                     Some(next) => moments.has_win(host, step.sent, next.sent),
                     None => moments.has_win(host, step.sent, step.sent + header.failure_timeout()),
                 };
-                seen.leads_to_work += u64::from(leads_to_work && !step.is_work && !header.plan.shape().has_leaders());
+                seen.leads_to_work += u64::from(leads_to_work && !step.is_work && !moments.shape.has_leaders());
                 seen.reads_work |= step.reads && work.contains(&step.object().to_lowercase());
                 let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2)
                     || (moments
@@ -253,6 +264,7 @@ impl Learned {
         learned
     }
 
+    /// Adds the steps of other runs.
     pub fn merge(&mut self, other: &Learned) {
         self.unread.extend(other.unread.iter().cloned());
         self.hidden = self.hidden.take().or_else(|| other.hidden.clone());

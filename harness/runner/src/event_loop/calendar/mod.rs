@@ -17,6 +17,7 @@ use splitbrain_analysis::ticks::TickLog;
 use splitbrain_core::calendar::{Skip, Tick, TickStep};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::plan::Placement;
+use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::{Action, Event, Kind, Name, Nanos, Plan, Process, UnsolicitedEvent, UnsyncedWrites, WorldEvent};
 use std::collections::{BTreeMap, BTreeSet};
 use stride::{MAX_WALK, Stride};
@@ -50,6 +51,7 @@ enum Restart {
 
 pub(super) struct Calendar {
     plan: Plan,
+    shape: LeaderShape,
     timeout: Nanos,
     workers: Vec<Name>,
     ticks: Vec<Tick>,
@@ -80,8 +82,10 @@ impl Calendar {
             steps.extend([(tick.opens, n, TickStep::Opens), (tick.due, n, TickStep::Due)]);
             steps.extend(tick.alternatives.iter().map(|date| (*date, n, TickStep::Alternative)));
         }
+        let shape = plan.shape();
         Some(Box::new(Calendar {
             plan: plan.clone(),
+            shape,
             timeout: plan.deploy.failure_timeout?,
             workers: workers.collect(),
             ticks: ticks.to_vec(),
@@ -93,7 +97,7 @@ impl Calendar {
             passage: Some(Passage::FirstTick),
             moved: None,
             // Compose has started the programs with the date of the machine.
-            restart: (plan.placement() == Placement::ComposeProject && plan.shape().has_schedule())
+            restart: (plan.placement() == Placement::ComposeProject && shape.has_schedule())
                 .then_some(Restart::Wanted(Nanos::ZERO)),
             episode: 0,
             wants_second_tick: false,
@@ -103,7 +107,7 @@ impl Calendar {
     }
 
     pub fn apply_event(&mut self, event: &Event) {
-        self.log.apply_event(event, self.plan.shape());
+        self.log.apply_event(event, self.shape);
         self.stride.apply_event(event, event.time + self.uncounted);
     }
 
@@ -128,7 +132,7 @@ impl Calendar {
 
     /// Returns `true` if the run may skip time now.
     pub fn may_skip(&self) -> bool {
-        self.passage.is_some() || self.plan.shape().skips_waits()
+        self.passage.is_some() || self.shape.skips_waits()
     }
 
     /// Returns `true` if the run needs real speed within this time.
@@ -139,7 +143,7 @@ impl Calendar {
     /// Begins the last passage. Returns `false` if it is over.
     pub fn prolongs_recovery(&mut self, now: Nanos) -> bool {
         if !std::mem::replace(&mut self.has_ended, true) {
-            let may_retry = self.plan.shape().skips_waits();
+            let may_retry = self.shape.skips_waits();
             (self.passage, self.moved) = (Some(Passage::LastTick { may_retry }), Some(now));
             if may_retry {
                 self.depart(Passage::LastTick { may_retry }, now);
@@ -157,7 +161,7 @@ impl Calendar {
         let tick = self.ticks.get(self.goal)?;
         Some(match passage {
             // A survey goes on until its reader has seen enough.
-            _ if !self.plan.shape().has_schedule() => Nanos::MAX,
+            _ if !self.shape.has_schedule() => Nanos::MAX,
             Passage::Episode(number) => tick.due - placement::lead(&self.plan, number),
             Passage::SecondTick => tick.due,
             Passage::FirstTick if self.has_job() => tick.due,
@@ -275,7 +279,7 @@ impl Loop<'_> {
             Ok(_) => {}
         }
         self.record_ticks(now);
-        if let Some(calendar) = self.calendar.as_mut().filter(|it| it.plan.shape().skips_waits()) {
+        if let Some(calendar) = self.calendar.as_mut().filter(|calendar| calendar.shape.skips_waits()) {
             let waiting = self.input.nemesis.admit_episodes(calendar.episode);
             if phase == RunPhase::Faults && calendar.passage.is_none() {
                 calendar.follow_episodes(waiting, now);
