@@ -240,7 +240,9 @@ impl State {
         self.fault_effects.apply_event(event);
         self.caught_steps.apply_event(event, self.shape);
         Rc::make_mut(&mut self.grants).apply_event(event);
-        if matches!(event.body, Body::Wrote(..) | Body::Requested { .. } | Body::Unread(..)) {
+        let is_restart = matches!(event.body, Body::Started { incarnation: 2.., .. });
+        if matches!(event.body, Body::Wrote(..) | Body::Requested { .. } | Body::Unread(..))
+ || (is_restart && self.header.plan.placement().has_attached_containers()) {
             Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan, self.plan_shape);
         }
         match &event.body {
