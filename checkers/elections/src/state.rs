@@ -242,7 +242,8 @@ impl State {
         Rc::make_mut(&mut self.grants).apply_event(event);
         let is_restart = matches!(event.body, Body::Started { incarnation: 2.., .. });
         if matches!(event.body, Body::Wrote(..) | Body::Requested { .. } | Body::Unread(..))
- || (is_restart && self.header.plan.placement().has_attached_containers()) {
+            || (is_restart && self.header.plan.placement().has_attached_containers())
+        {
             Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan, self.plan_shape);
         }
         match &event.body {

@@ -9,12 +9,13 @@ mod session;
 mod storage;
 
 use crate::args::ConformArgs;
-use crate::exit::{self, Failure};
+use crate::exit;
+use crate::exit::Failure;
 use crate::output::{format_terminal_table, print, print_json};
-use crate::plan_file;
 use serde_json::json;
 use servers::Servers;
 use session::Session;
+use splitbrain_experiment::plan_file;
 use splitbrain_live::conformance::Candidate;
 use splitbrain_report::text::show_hidden_chars;
 use std::path::Path;

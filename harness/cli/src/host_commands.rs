@@ -1,7 +1,8 @@
 //! Implements the internal commands, which the harness uses to start its own processes on the hosts.
-use crate::backends::SANDBOX_COMMAND;
-use crate::exit::{self, Failure};
+use crate::exit;
+use crate::exit::Failure;
 use splitbrain_core::HostRole;
+use splitbrain_experiment::backends::SANDBOX_COMMAND;
 use std::process::ExitCode;
 
 /// Runs the local sandbox, a host agent or another internal process, if the command line selects one. Returns `None`

@@ -9,7 +9,8 @@
 //! let store = tempfile::tempdir()?;
 //! let harness = Harness::new(store.path());
 //! let mut plan = Plan::new("raft", Environment::Sim);
-//! (plan.seed, plan.time_limit) = (Some(1), Nanos::secs(10));
+//! plan.seed = Some(1);
+//! plan.time_limit = Nanos::secs(10);
 //! assert_eq!(harness.run(&plan)?.validity(), Validity::Valid);
 //!
 //! plan.mutant = Some("resume-term".into());
@@ -26,8 +27,6 @@
 //! | read a plan file | [`plan_file::read`] |
 //! | find and shrink fault schedules | [`Harness::search`], [`Harness::shrink`] |
 //! | crash a host at each system call of an election | [`Harness::sweep`] |
-//! | find the version that has introduced or fixed an anomaly | [`Harness::bisect`] |
-//! | run a known bug of the [`corpus`] | [`Harness::reproduce`], [`Harness::search_blind`] |
 //! | simulate your own [`Protocol`] | [`Registry::register_protocol`] |
 //! | check your own property with a [`Checker`] | [`Registry::register_checker`] |
 //! | deploy your own [`System`] to hosts | [`Registry::register_system`] |
@@ -109,4 +108,52 @@ mod sweep;
 pub use dispatch::main;
 #[cfg(feature = "hosts")]
 pub use matrix::parse_run_flags;
-pub use splitbrain_experiment::*;
+pub use splitbrain_core::{
+    Anomaly, Body, Environment, Event, FaultKind, Guarantee, Header, History, Holds, Nanos, Plan, Promise, Severity,
+    Validity, Verdict,
+};
+pub use splitbrain_experiment::{
+    Cancellation, Checker, Error, ErrorKind, FailOn, Harness, MatrixOptions, Progress, Registry, RepeatOptions, Run,
+    ScorecardOptions, SearchGoal, SearchOptions, SearchOutcome, ShrinkOptions, SweepOptions, violation,
+};
+pub use splitbrain_frame::System;
+pub use splitbrain_protocols::{Protocol, ProtocolDefinition};
+
+/// Reads plans from files.
+pub mod plan_file {
+    pub use splitbrain_experiment::plan_file::read;
+}
+
+/// What a [`Protocol`] needs.
+pub mod protocols {
+    pub use splitbrain_protocols::{Encoded, Input, NodeSpec, Output, decode, decode_records, encode};
+
+    /// Elections with typed messages and one timer.
+    pub mod election {
+        pub use splitbrain_protocols::election::{Algorithm, Context, NodeId, into_protocol};
+    }
+}
+
+/// What a [`System`] needs.
+pub mod frame {
+    pub use splitbrain_frame::Manifest;
+
+    /// Functions for hosts and processes.
+    pub mod processes {
+        pub use splitbrain_frame::processes::{installed_program_spec, numbered_hosts};
+    }
+}
+
+/// The types in the fields of plans, events and processes.
+pub mod types {
+    pub use splitbrain_core::script::ScheduledFault;
+    pub use splitbrain_core::{
+        Answer, ClusterLayout, Epoch, HostRole, HostSpec, Kind, Name, Op, Outcome, ProcessSpec, Reign, Role, Status,
+        Token, UnsolicitedEvent,
+    };
+
+    /// The settings of a process.
+    pub mod system {
+        pub use splitbrain_core::system::Stdio;
+    }
+}

@@ -2,7 +2,6 @@
 pub mod systems;
 
 use crate::args::{ListArgs, ListTopic};
-use crate::backends::BACKENDS;
 use crate::exit::Failure;
 use crate::output::{format_terminal_table, print, print_json};
 use crate::serve::{RunFilter, RunIndex, RunSummary};
@@ -11,6 +10,7 @@ use splitbrain_core::fault::{Grudge, Target};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{FaultKind, Severity};
 use splitbrain_experiment::Scenarios;
+use splitbrain_experiment::backends::BACKENDS;
 use splitbrain_experiment::named_plans::{NAMED_PLANS, NamedPlan};
 use splitbrain_linear::models::ModelKind;
 use splitbrain_nemesis::InjectionSupport;

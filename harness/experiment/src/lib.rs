@@ -1,9 +1,9 @@
-//! Runs experiments: from a plan to verdicts. The crate `splitbrain` re-exports this crate, and its first page has an
-//! example.
+//! Runs experiments: from a plan to verdicts. The crate `splitbrain` exports the stable part of this crate, and its
+//! first page has an example.
 //!
-//! A [`Harness`] takes each [`Plan`] through four steps:
+//! A [`Harness`] takes each plan through four steps:
 //!
-//! 1. **Resolve.** [`plan_file`] completes the plan, and the [`Registry`] finds its [`System`].
+//! 1. **Resolve.** [`plan_file`] completes the plan, and the [`Registry`] finds its system.
 //! 2. **Validate.** The system and the environment must support the plan. The result is an [`Experiment`].
 //! 3. **Execute.** One of the [`backends`] starts the hosts, and the [`event_loop`] records a history.
 //! 4. **Judge.** The checkers of the registry read the history. The result is a [`Run`].
@@ -66,17 +66,3 @@ pub use series::search::{
 pub use series::shrink::{DEFAULT_MIN_REPRODUCTION_PERCENT, MinimalFault, ShrinkOptions, ShrunkSchedule};
 pub use series::sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};
 pub use series::test::TestOptions;
-
-pub use splitbrain_core as types;
-pub use splitbrain_core::{
-    Anomaly, Body, Environment, Event, FaultKind, Guarantee, Header, History, Holds, Nanos, Plan, Promise, Severity,
-    Validity, Verdict,
-};
-pub use splitbrain_frame as frame;
-pub use splitbrain_frame::System;
-pub use splitbrain_protocols as protocols;
-pub use splitbrain_protocols::{Protocol, ProtocolDefinition};
-pub use splitbrain_report::TerminalOptions;
-pub use splitbrain_report::scorecard;
-pub use splitbrain_runner::RunOutcome;
-pub use splitbrain_search::{Finding, FindingGroup, FindingKind};

@@ -33,8 +33,7 @@ pub struct KeyedHistory {
 }
 
 /// Finds a key for each event. A search in a tree of many keys would take most of the time of [`KeyedHistory::push`].
-#[expect(clippy::disallowed_types, reason = "the only iteration sorts its result")]
-type KeyMap = std::collections::HashMap<String, OfKey>;
+type KeyMap = indexmap::IndexMap<String, OfKey>;
 
 #[derive(Default)]
 struct OfKey {

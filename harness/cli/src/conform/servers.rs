@@ -3,11 +3,12 @@
 //! The servers have fixed ports, so each server gets its own loopback address to avoid port conflicts. The address
 //! contains a part of the harness's process id, so that several tests can run at the same time.
 use super::checks::HOST;
-use crate::exit::{self, Failure};
-use crate::uploads::Uploads;
-use crate::{Registry, interrupts};
+use crate::exit::Failure;
+use crate::{exit, interrupts};
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Environment, Plan, ProcessSpec};
+use splitbrain_experiment::Registry;
+use splitbrain_experiment::uploads::Uploads;
 use splitbrain_live::conformance::Server;
 use splitbrain_systems::custom::{Deployment, SYSTEM_NAME};
 use std::net::{Ipv4Addr, TcpStream};

@@ -4,13 +4,13 @@ use crate::args::RunArgs;
 use crate::args::scenarios::ScenarioFolders;
 use crate::args::store::CiArgs;
 use crate::ci::CiFiles;
-use crate::exit::{self, Failure};
+use crate::exit::Failure;
 use crate::output::print_json;
-use crate::plan_flags;
+use crate::{exit, plan_flags};
 use splitbrain_experiment::plan_file::WrittenPlan;
-use splitbrain_experiment::scorecard::Scorecard;
 use splitbrain_experiment::{Harness, Scenarios, ScorecardOptions, ScoredSearch};
 use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
+use splitbrain_report::scorecard::Scorecard;
 use std::ffi::OsString;
 use std::process::ExitCode;
 

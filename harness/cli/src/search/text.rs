@@ -6,11 +6,11 @@ use splitbrain_core::Severity;
 use splitbrain_core::deploy::SYSTEM_NAME;
 use splitbrain_experiment::plan_file::shell_quote;
 use splitbrain_experiment::{
-    DistinctCrash, Doubt, FindingGroup, Lead, MinimalFault, ScoredSearch, SearchOutcome, ShrunkSchedule, StoredFinding,
-    Unconfirmed,
+    DistinctCrash, Doubt, Lead, MinimalFault, ScoredSearch, SearchOutcome, ShrunkSchedule, StoredFinding, Unconfirmed,
 };
 use splitbrain_report::scorecard::Scorecard;
 use splitbrain_report::text::{plural, show_hidden_chars};
+use splitbrain_search::FindingGroup;
 use splitbrain_search::statistics::ReproductionRate;
 use std::path::PathBuf;
 

@@ -4,11 +4,12 @@ use crate::serve::pages::{badge, encode, layout, table};
 use crate::serve::results::{MAX_LISTED, Stored, file_url, with_mutant};
 use maud::{Markup, html};
 use splitbrain_core::Severity;
-use splitbrain_experiment::{FindingGroup, ScoredSearch, StoredFinding};
+use splitbrain_experiment::{ScoredSearch, StoredFinding};
 use splitbrain_report::scorecard::table_html;
 use splitbrain_report::severity_name;
 use splitbrain_report::text::{format_count, format_measurement, plural, truncate_text};
 use splitbrain_runner::run_store::SEARCHES_FOLDER;
+use splitbrain_search::FindingGroup;
 use std::collections::BTreeMap;
 use std::path::Path;
 

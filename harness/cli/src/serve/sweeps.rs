@@ -4,10 +4,11 @@ use crate::serve::pages::{badge, encode, layout, table};
 use crate::serve::results::{MAX_LISTED, Stored, file_url, name_of, with_mutant};
 use maud::{Markup, html};
 use splitbrain_core::Validity;
-use splitbrain_experiment::{FindingKind, SweepFinding, SweepOutcome, SweepPoint};
+use splitbrain_experiment::{SweepFinding, SweepOutcome, SweepPoint};
 use splitbrain_report::severity_name;
 use splitbrain_report::text::{format_measurement, plural, show_hidden_chars, truncate_text};
 use splitbrain_runner::run_store::SWEEPS_FOLDER;
+use splitbrain_search::FindingKind;
 use std::path::{Path, PathBuf};
 
 type Sweep = Stored<SweepOutcome>;

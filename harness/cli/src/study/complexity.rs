@@ -5,13 +5,14 @@
 //! messages they have received, and then how many they have sent. If the two sums are equal, no message is in transit,
 //! so the election has ended (Mattern, "Algorithms for distributed termination detection", 1987).
 use crate::args::study::MessageComplexityArgs;
-use crate::backends::{RunStartInput, backend_for_environment};
-use crate::exit::{self, Failure};
+use crate::exit;
+use crate::exit::Failure;
 use crate::output::print;
-use crate::uploads::Uploads;
 use splitbrain_core::{
     Answer, Environment, HostRole, Name, Nanos, Op, Outcome, Plan, UnsolicitedEvent, World, WorldEvent, name,
 };
+use splitbrain_experiment::backends::{RunStartInput, backend_for_environment};
+use splitbrain_experiment::uploads::Uploads;
 use splitbrain_protocols::complexity::{
     COUNT_MESSAGES_OPTION, RECEIVED_MESSAGE_COUNT_OP, SENT_MESSAGE_COUNT_OP, StartCondition,
 };
@@ -158,7 +159,7 @@ fn count_messages(kind: ProtocolKind, plan: Plan, study: &RunDir) -> Result<u64,
     let header = &splitbrain_experiment::create_history_header(&plan, plan.seed.unwrap_or_default(), system);
     let dir = &RunDir::create(&study.path, "logs").map_err(Failure::harness_error)?;
     let input = RunStartInput {
-        harness: &crate::Harness::of_the_binary(&study.path),
+        harness: &splitbrain_experiment::Harness::of_the_binary(&study.path),
         plan: &plan,
         system,
         header,

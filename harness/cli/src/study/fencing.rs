@@ -3,13 +3,14 @@
 //!
 //! Each run is a child process. If the study is interrupted or killed, the current run heals its faults and ends.
 use crate::args::{Args, Command};
-use crate::exit::{self, Failure};
+use crate::exit::Failure;
 use crate::output::print;
-use crate::{Harness, Registry, plan_file, plan_flags};
+use crate::{exit, plan_flags};
 use anyhow::{Result, bail};
 use clap::Parser;
 use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::verdict::worst_validity;
+use splitbrain_experiment::{Harness, Registry, plan_file};
 use splitbrain_host::subprocess::{StdioFiles, Subprocess, WaitResult};
 use splitbrain_report::study::{FencingRun, fencing_page, fencing_table};
 use splitbrain_runner::run_store::RunDir;
@@ -99,7 +100,7 @@ fn check_and_add_seed(mut flags: Vec<String>) -> Result<Vec<String>, Failure> {
     plan.stonith = Some(FencingDevice::Reliable);
     Registry::new().system_for_plan(&plan)?;
     if plan.seed.is_none() {
-        flags.extend(words(&format!("--seed {}", crate::random_seed())));
+        flags.extend(words(&format!("--seed {}", splitbrain_experiment::random_seed())));
     }
     Ok(flags)
 }

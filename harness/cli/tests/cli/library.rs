@@ -1,11 +1,11 @@
 //! Tests of the library in the simulator. `harness/examples/ballot` tests a protocol of another crate.
 use crate::common::{Bench, PROGRAM};
-use splitbrain::protocols::highest_id::DEFINITION;
 use splitbrain::{
     Baseline, Body, Checker, Environment, ErrorKind, Event, FailOn, FaultKind, Guarantee, Harness, Header,
     MatrixOptions, Nanos, Plan, Progress, ProtocolDefinition, RunOutcome, SearchOptions, ShrinkOptions, Validity,
     Verdict, parse_run_flags, violation,
 };
+use splitbrain_protocols::highest_id::DEFINITION;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

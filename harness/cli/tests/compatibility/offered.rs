@@ -237,7 +237,7 @@ fn plans_for_containers_and_pods_keep_their_keys() {
         let text = std::fs::read_to_string(&file).unwrap();
         let (mut written, mut read) = (Vec::new(), Vec::new());
         key_paths("", &toml::from_str(&text).unwrap(), &mut written);
-        let plan: splitbrain::Plan = toml::from_str(&text).unwrap();
+        let plan: splitbrain_core::Plan = toml::from_str(&text).unwrap();
         key_paths("", &serde_json::to_value(plan).unwrap(), &mut read);
         written.retain(|key| !read.contains(key));
         assert_eq!(written, [""; 0], "{} loses these keys", file.display());

@@ -77,6 +77,9 @@ mod tests {
 
     #[test]
     fn the_hash_stays() {
-        assert_eq!(of(&Plan::new("raft", splitbrain_core::Environment::Sim)), "raft-aec4a7f8");
+        assert_eq!(
+            of(&Plan::new("raft", splitbrain_core::Environment::Sim)),
+            "raft-aec4a7f8"
+        );
     }
 }
