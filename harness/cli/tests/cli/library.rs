@@ -1,8 +1,10 @@
 //! Tests of the library in the simulator. `harness/examples/ballot` tests a protocol of another crate.
+use splitbrain_runner::RunOutcome;
+use splitbrain_experiment::Baseline;
 use crate::common::{Bench, PROGRAM};
 use splitbrain::{
-    Baseline, Body, Checker, Environment, ErrorKind, Event, FailOn, FaultKind, Guarantee, Harness, Header,
-    MatrixOptions, Nanos, Plan, Progress, ProtocolDefinition, RunOutcome, SearchOptions, ShrinkOptions, Validity,
+    Body, Checker, Environment, ErrorKind, Event, FailOn, FaultKind, Guarantee, Harness, Header,
+    MatrixOptions, Nanos, Plan, Progress, ProtocolDefinition, SearchOptions, ShrinkOptions, Validity,
     Verdict, parse_run_flags, violation,
 };
 use splitbrain_protocols::highest_id::DEFINITION;

@@ -1,10 +1,11 @@
 //! Crosses each shape of system with each command and each environment, as far as this needs no hosts.
+use splitbrain_report::TerminalOptions;
 use super::exploring::Exploring;
 use crate::series::common::preparation::Series;
 use crate::series::scorecard::Depth;
 use crate::series::scorecard::conclusion::Conclusion;
 use crate::series::scorecard::scoring::Scoring;
-use crate::{FailOn, Harness, RunOptions, TerminalOptions, plan_file};
+use crate::{FailOn, Harness, RunOptions, plan_file};
 use crate::{Scenarios, ScorecardOptions, SearchOptions, SearchOutcome};
 use splitbrain_core::{History, Plan};
 
