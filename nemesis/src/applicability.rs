@@ -4,7 +4,7 @@
 //! do not block links to the storage, so that an old leader can still write to the storage. The `leader-from-storage`
 //! partition does cut the leader off from the storage.
 use crate::topology::Topology;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::{HostRole, Name};
 
 /// Describes which hosts a kind of fault needs, and which hosts it can target.
@@ -12,7 +12,7 @@ use splitbrain_core::{HostRole, Name};
 pub(crate) struct FaultScope {
     pub(crate) kind: FaultKind,
     /// How the partition splits the network, or `None` if the fault is not a partition.
-    pub(crate) shape: Option<Grudge>,
+    pub(crate) shape: Option<PartitionShape>,
     /// Roles of the hosts that can be selected as targets.
     pub(crate) roles: &'static [HostRole],
     /// The fault is possible only if the cluster has a host with this role. For example, the `leader-from-storage`
@@ -96,7 +96,7 @@ impl FaultScope {
 
     /// Returns the name of the fault for error messages. For a partition, this is the specific kind, such as `bridge`.
     pub(crate) fn name(&self) -> &'static str {
-        self.shape.map_or(self.kind.name(), Grudge::name)
+        self.shape.map_or(self.kind.name(), PartitionShape::name)
     }
 
     pub(crate) fn is_partition(&self) -> bool {
@@ -193,7 +193,7 @@ impl FaultScope {
 
     pub(crate) fn check_host(&self, topology: &Topology, host: Name) -> Result<(), String> {
         let Some(role) = topology.role(host) else {
-            let known = crate::grudges::list(&topology.all());
+            let known = crate::partition_shapes::list(&topology.all());
             return Err(format!(
                 "unknown host '{host}' in target host:{host}: expected one of {known}"
             ));

@@ -1,10 +1,10 @@
 //! Prepares the injection of one fault. The module asks the candidates whether they lead, selects the targets, and
 //! creates the action that injects the fault.
 use crate::applicability::FaultScope;
-use crate::faults::{StandIns, Strike};
-use crate::grudges;
+use crate::faults::{FaultArguments, StandIns};
 use crate::leader_targeting::{Claim, LeaderTargeting};
 use crate::ledger::Ledger;
+use crate::partition_shapes;
 use crate::schedule::PlannedFault;
 use crate::topology::Topology;
 use crate::triggers::RecentRoles;
@@ -240,7 +240,7 @@ impl PendingFault {
             let second = || others.choose(&mut self.rng).copied();
             stand_ins.standby = Some((!uses.leader).then_some(targets[0]).or_else(second)?);
         }
-        let effect = self.planned.fault.create_effect(Strike {
+        let effect = self.planned.fault.create_effect(FaultArguments {
             scope: self.planned.scope,
             targets,
             process: self.process,
@@ -283,7 +283,7 @@ impl PendingFault {
         let rng = &mut self.rng;
         let targets = match &self.planned.target {
             Target::One => pick(&available, 1, rng),
-            Target::Minority => pick(&available, grudges::minority(n, rng), rng),
+            Target::Minority => pick(&available, partition_shapes::minority(n, rng), rng),
             Target::Majority => {
                 let least = n / 2 + 1;
                 let size = rng.random_range(least..=least.max(n - 1));
@@ -352,7 +352,7 @@ impl PendingFault {
 }
 
 fn pick(from: &[Name], size: usize, rng: &mut Rng) -> Vec<Name> {
-    let mut picked = grudges::order(from, &[], rng);
+    let mut picked = partition_shapes::order(from, &[], rng);
     picked.truncate(size);
     picked.sort_unstable();
     picked

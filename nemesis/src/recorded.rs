@@ -13,7 +13,7 @@ use crate::topology::Topology;
 use crate::{Nemesis, faults::Streams};
 use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::event::{FaultStep, Kind, RunPhase, TargetMatch};
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Action, Body, Command, Environment, FaultKind, History, Nanos};
@@ -122,7 +122,7 @@ fn with_action(mut entry: ScheduledFault, step: &FaultStep, topology: &Topology,
 fn with_sides(entry: ScheduledFault, step: &FaultStep, topology: &Topology, run_seed: u64) -> ScheduledFault {
     let named = step.description.split(':').next().and_then(|name| name.parse().ok());
     let entry = ScheduledFault {
-        shape: named.or(Some(Grudge::IsolateOne)),
+        shape: named.or(Some(PartitionShape::IsolateOne)),
         ..entry
     };
     let action = |entry: &ScheduledFault| {

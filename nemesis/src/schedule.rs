@@ -10,7 +10,7 @@ use crate::faults::{self, Fault, Streams};
 use crate::topology::Topology;
 use rand::RngExt;
 use rand::seq::SliceRandom;
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{FaultKind, HostRole, Name, Nanos, Plan};
@@ -68,7 +68,7 @@ impl PlannedFault {
         check_keys(entry)?;
         check_trigger(entry, topology)?;
         let fault = faults::of_entry(entry, streams, topology.units.is_some())?;
-        let mut scope = fault.possible_targets(&[entry.partition_shape().unwrap_or(Grudge::IsolateOne)])[0];
+        let mut scope = fault.possible_targets(&[entry.partition_shape().unwrap_or(PartitionShape::IsolateOne)])[0];
         // Servers beside candidates have no tap.
         if entry.write_fault().is_some() && !topology.with_role(HostRole::Candidate).is_empty() {
             scope.roles = &[HostRole::Candidate];
@@ -83,7 +83,7 @@ impl PlannedFault {
         }
         faults::check_named_hosts(entry, topology)?;
         if let Some(peer) = entry.connection.as_ref().and_then(|table| table.peer) {
-            let known = || crate::grudges::list(&topology.all());
+            let known = || crate::partition_shapes::list(&topology.all());
             let unknown = || format!("unknown host '{peer}' in connection.peer: expected one of {}", known());
             topology.role(peer).ok_or_else(unknown)?;
         }

@@ -43,7 +43,7 @@ fn applies(state: &State) -> bool {
 }
 
 /// Returns the long gaps that no fault can have caused.
-fn calm_gaps(state: &State) -> Vec<Gap> {
+fn fault_free_gaps(state: &State) -> Vec<Gap> {
     let began = state.phases.get(&RunPhase::Faults).map_or(Nanos::MAX, |at| at.time);
     let shortest = MIN_GAP.max(Nanos(state.header.failure_timeout().0 / 2));
     let (mut gaps, mut last_end) = (Vec::new(), None::<(Position, Name)>);
@@ -79,8 +79,8 @@ pub(crate) fn is_between_runs(state: &State, time: Nanos) -> bool {
     let periods = reigns.windows(2).filter_map(|pair| {
         let [from, to] = [0, 1].map(|n| pair[n].first_evidence.time);
         let mut faults = state.fault_log.faults().iter();
-        let is_calm = !faults.any(|fault| fault.is_active_in(from - notice_time(state), to));
-        (is_calm && has_given_back(&pair[0])).then(|| to - from)
+        let is_fault_free = !faults.any(|fault| fault.is_active_in(from - notice_time(state), to));
+        (is_fault_free && has_given_back(&pair[0])).then(|| to - from)
     });
     let (earlier, later) = reigns.split_at(reigns.partition_point(|reign| reign.first_evidence.time <= time));
     let next = later.first().map(|reign| reign.first_evidence).or(state.last_position);
@@ -92,13 +92,13 @@ pub(crate) fn is_between_runs(state: &State, time: Nanos) -> bool {
         .is_some_and(|(gap, period)| gap * 2 <= period * 3)
 }
 
-/// `calm` is the time of the run in which no fault was active.
-pub(crate) fn find(state: &State, calm: Nanos) -> Option<Fact> {
-    let gaps = applies(state).then(|| calm_gaps(state))?;
+/// `fault_free` is the time of the run in which no fault was active.
+pub(crate) fn find(state: &State, fault_free: Nanos) -> Option<Fact> {
+    let gaps = applies(state).then(|| fault_free_gaps(state))?;
     let idle = gaps
         .iter()
         .fold(Nanos::ZERO, |sum, gap| sum + (gap.to.time - gap.from.time));
-    if gaps.len() < MIN_GAPS || idle.as_secs_f64() < MIN_SHARE * calm.as_secs_f64() {
+    if gaps.len() < MIN_GAPS || idle.as_secs_f64() < MIN_SHARE * fault_free.as_secs_f64() {
         return None;
     }
     let quoted = &gaps[..gaps.len().min(QUOTED_GAPS)];
@@ -110,7 +110,7 @@ pub(crate) fn find(state: &State, calm: Nanos) -> Option<Fact> {
     }));
     story.push("If the lock is taken for each run of a schedule, add the key job to the table observe.".into());
     let times = count(gaps.len() as u64, "time", "times");
-    let title = format!("the leader gave up {times} without a fault, and nobody led for {idle} of {calm}");
+    let title = format!("the leader gave up {times} without a fault, and nobody led for {idle} of {fault_free}");
     let evidence = Vec::from_iter(quoted.iter().flat_map(|gap| [gap.from, gap.to]));
     let hosts = Vec::from_iter(quoted.iter().map(|gap| gap.host));
     Some(fact(Guarantee::Stability, title, story, &evidence, &hosts))

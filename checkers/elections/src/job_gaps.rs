@@ -26,7 +26,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 pub const JOB_OUTAGE: &str = "job outage max";
 
 /// Returns the periods in which no fault was active, from the first fault to `end`.
-fn calm_periods(state: &State, end: Nanos) -> Vec<(Nanos, Nanos)> {
+fn fault_free_periods(state: &State, end: Nanos) -> Vec<(Nanos, Nanos)> {
     let (mut periods, mut healed) = (Vec::new(), None);
     for fault in state.fault_log.faults() {
         periods.extend(healed.map(|healed| (healed, fault.from)));
@@ -120,7 +120,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         .last_finished_restart(state.observed_hosts())
         .map(|(at, _)| at.time);
     let (mut found, mut doubt) = (Vec::new(), None);
-    for (from, to) in calm_periods(state, end.time) {
+    for (from, to) in fault_free_periods(state, end.time) {
         let is_last = to == end.time;
         // The runner waits only for the bound, so a slow restart at the end is left to `recovery_obstacle`.
         let deadline = restart.filter(|restart| !is_last && *restart > from).unwrap_or(from) + bound;
@@ -140,10 +140,10 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     // A scheduler can also stop in a run without faults.
     let last = log.starts[log.starts.len() - 1];
     let is_stuck = stuck_lock::find(log, state).is_some();
-    let calm = calm_periods(state, end.time)
+    let fault_free = fault_free_periods(state, end.time)
         .pop()
         .map_or(Nanos::ZERO, |(from, _)| from);
-    let since = last.time.max(if is_stuck { calm } else { healed.time });
+    let since = last.time.max(if is_stuck { fault_free } else { healed.time });
     let has_stopped = end.time > since + bound && !log.rhythm.is_too_rare_for(bound);
     if has_stopped && found.is_empty() && (log.follows_clock() || is_stuck) && state.recovery_obstacle().is_none() {
         found.extend(stall(log, (since, end.time), state));

@@ -181,8 +181,8 @@ fn doubt_about_keys(all: &Runs, state: &State) -> Option<String> {
     });
     let (key, (first, next)) = repeated.next()?;
     // Jobs with one write before the first fault show that the pattern is right, and that a fault has lasting effects.
-    let calm_until = state.fault_log.faults().first().map_or(Nanos::ZERO, |fault| fault.from);
-    let is_single = |runs: &&Vec<JobRun>| matches!(&runs[..], [only] if only.started.at.time < calm_until);
+    let fault_free_until = state.fault_log.faults().first().map_or(Nanos::ZERO, |fault| fault.from);
+    let is_single = |runs: &&Vec<JobRun>| matches!(&runs[..], [only] if only.started.at.time < fault_free_until);
     if first.is_write && all.values().filter(is_single).count() > 1 {
         return None;
     }

@@ -68,7 +68,7 @@ pub(crate) fn merge(
     let required = BTreeSet::from_iter(history.holders().required_keys());
     for key in history.keys() {
         let events = &history.changes_of(key);
-        let may_be_deleted = !history.holders().is_declared(key) && was_given_up_in_calm(events, state);
+        let may_be_deleted = !history.holders().is_declared(key) && was_given_up_without_fault(events, state);
         let mut of_key = judge(key);
         if of_key.iter().any(|verdict| !verdict.anomalies.is_empty()) {
             add_key_to_evidence(&mut of_key, &history.positions_of(key));
@@ -95,12 +95,12 @@ pub(crate) fn merge(
     }
 }
 
-fn was_given_up_in_calm(events: &[&Event], state: &State) -> bool {
+fn was_given_up_without_fault(events: &[&Event], state: &State) -> bool {
     let is_change = |event: &&&Event| matches!(event.body, Body::Elected { .. } | Body::Deposed { .. });
     events.iter().rfind(is_change).is_some_and(|last| {
         let mut faults = state.fault_log.faults().iter();
-        let is_calm = !faults.any(|fault| fault.is_active_in(last.time - notice_time(state) * 2, last.time));
-        matches!(last.body, Body::Deposed { .. }) && is_calm
+        let is_fault_free = !faults.any(|fault| fault.is_active_in(last.time - notice_time(state) * 2, last.time));
+        matches!(last.body, Body::Deposed { .. }) && is_fault_free
     })
 }
 

@@ -59,12 +59,12 @@ mod lock;
 mod lock_out;
 mod lock_promises;
 mod lock_servers;
-mod lookout;
 mod lost_writes;
 pub mod native_format;
 mod observers;
 mod overlap_activity;
 mod overload;
+mod phase_extender;
 mod progress;
 mod quiet_periods;
 mod rate;
@@ -105,7 +105,7 @@ pub use checker::{CheckerInfo, Judge};
 pub use coverage::IDLE_CLOCK_JUMPS;
 pub use job_gaps::JOB_OUTAGE;
 pub use judgement::rules;
-pub use lookout::lookout;
+pub use phase_extender::phase_extender;
 
 /// Judges a complete history and returns one verdict for each checker that applies.
 pub fn judge<'a>(header: &Header, events: impl IntoIterator<Item = &'a Event>) -> Vec<Verdict> {

@@ -153,7 +153,7 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Rows { values, .. } => ("rows", Value::List(values.iter().copied().map(number).collect())),
         Body::Worked { line, .. } => ("worked", text(line)),
         Body::Pattern { line, .. } => ("pattern", text(line)),
-        Body::Surveyed { sighting, .. } => ("surveyed", text(sighting.text())),
+        Body::Surveyed { observation, .. } => ("surveyed", text(observation.text())),
         Body::Fatal { line, .. } => ("fatal", text(line)),
         Body::Standby { elected, .. } => ("standby", number(u64::from(*elected))),
         Body::Effects { runs, .. } => (

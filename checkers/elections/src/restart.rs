@@ -126,13 +126,13 @@ fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomal
         title = format!("{host} crashed and failed to restart");
         kind = Kind::FailedRestart;
     }
-    let is_calm = state
+    let is_fault_free = state
         .fault_log
         .faults()
         .iter()
         .all(|fault| fault.id.is_none() || fault.from > first.time);
     let is_program = state.header.plan.subject() == Subject::ObservedProgram;
-    match is_program && is_calm && first_log.contains("exit status 0") {
+    match is_program && is_fault_free && first_log.contains("exit status 0") {
         true => title = format!("{host} exited with 0: if the program is meant to end, set shape = \"once\""),
         false => title += &format!(": {:.160}", last_error(last_log)),
     }

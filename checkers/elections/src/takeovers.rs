@@ -3,7 +3,7 @@
 //! A leader is *removed* while a fault on it lasts, and it is dead, stopped or cut off, or has stepped down. A witness
 //! can also show that it is cut off. Its own return is no takeover.
 //!
-//! The lookout uses the same rules to delay the healing until the answer is known.
+//! The phase extender uses the same rules to delay the healing until the answer is known.
 //!
 //! A missing takeover is a hazard of `recovery`. As proof, a standby that has reached a majority for the whole bound
 //! must answer a later request. Without such a standby, no system has to fail over.

@@ -265,7 +265,7 @@ impl WriteLog {
 
     /// Two replicas whose reigns end after each write would never be seen to work at once.
     fn rare_writes(&self, header: &Header, faults: &FaultLog) -> Option<String> {
-        let is_calm = |&&(host, from, to): &&(Name, Nanos, Nanos)| {
+        let is_fault_free = |&&(host, from, to): &&(Name, Nanos, Nanos)| {
             let from = from - header.failure_timeout() - REACTION;
             let explains = |fault: &LoggedFault| {
                 let disables = |host| fault.disables(host, &header.hosts);
@@ -274,7 +274,7 @@ impl WriteLog {
             };
             !faults.faults().iter().any(explains)
         };
-        let &(host, from, to) = self.silences.iter().find(is_calm)?;
+        let &(host, from, to) = self.silences.iter().find(is_fault_free)?;
         Some(format!(
             "without a fault, {} passed between two writes of {host}, but a writer leads only for {}: increase idle \
              in the table observe, or add elected and deposed",

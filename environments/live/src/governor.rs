@@ -3,7 +3,7 @@
 //! **Changes.** Each pacer first changes its speed on its own, so that no clock goes back. All then take the line that
 //! is furthest ahead.
 //!
-//! **Real speed.** Work does not get faster, so a start has real speed until its host is calm. Each injection and each
+//! **Real speed.** Work does not get faster, so a start has real speed until its host is idle. Each injection and each
 //! healing has real speed too, and so has a fault whose times the host counts itself. Packet faults get shorter
 //! delays, and the speed stays as it is while one is active.
 //!
@@ -66,7 +66,7 @@ pub(crate) struct Governor {
     measured: Instant,
     /// Real time that the pacers have recently needed for an answer.
     lag: Duration,
-    /// The last start of a program, until its host is calm.
+    /// The last start of a program, until its host is idle.
     started: Option<Start>,
     is_proven: bool,
     obstacle: Option<String>,
@@ -273,7 +273,7 @@ impl Governor {
         let (_, demand) = self.measure(&reports);
         self.lag = asked.elapsed().max(self.lag.mul_f64(MEMORY));
         let (delay, most) = (self.take_delay().max(self.lag.into()), lock(&self.dial).most);
-        // Hosts are also calm while the candidates wait for their servers. The runner allows no speed then.
+        // Hosts are also idle while the candidates wait for their servers. The runner allows no speed then.
         self.started
             .take_if(|start| start.has_ended(Instant::now(), demand > DEMAND, self.pacing.is_auto) && most > 1);
         self.cruise = match self.started.is_some() || !self.slowed.is_empty() {

@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_flood_waits_and_nobody_else_does() {
         let mailbox = Arc::new(Mailbox::default());
-        let [loud, calm]: [Name; 2] = ["n1", "n2"].map(|name| name.parse().unwrap());
+        let [loud, quiet]: [Name; 2] = ["n1", "n2"].map(|name| name.parse().unwrap());
         let total = PER_HOST as u64 * 3;
         let flood = thread::spawn({
             let mailbox = mailbox.clone();
@@ -127,7 +127,7 @@ mod tests {
         while mailbox.lock().offered.get(&loud) != Some(&PER_HOST) {
             thread::yield_now();
         }
-        assert!(mailbox.post_host_event(calm, item(total)));
+        assert!(mailbox.post_host_event(quiet, item(total)));
         mailbox.post_control_event(item(total));
         assert!(mailbox.lock().items.len() <= PER_HOST + 2);
         let got: Vec<u64> = (0..total + 2)

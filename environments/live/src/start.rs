@@ -1,11 +1,11 @@
 //! Tells when programs have finished their start, which needs real speed.
 //!
-//! A JVM loads classes for many seconds, and waits for its servers in between. One calm moment therefore says little:
-//! the longer a start has been busy, the longer it must be calm.
+//! A JVM loads classes for many seconds, and waits for its servers in between. One idle moment therefore says little:
+//! the longer a start has been busy, the longer it must be idle.
 use std::time::{Duration, Instant};
 
 const SHORTEST: Duration = Duration::from_millis(400);
-const MAX_CALM: Duration = Duration::from_millis(1500);
+const MAX_IDLE: Duration = Duration::from_millis(1500);
 /// Time after which a fixed speed no longer waits for programs that stay busy.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The same for an automatic speed, which such programs keep low anyway.
@@ -30,8 +30,8 @@ impl Start {
         if is_busy {
             self.last_busy = now;
         }
-        let (age, calm) = (now - self.began, MAX_CALM.min((self.last_busy - self.began) / 8));
-        age > if is_auto { AUTO_PATIENCE } else { PATIENCE } || (age > SHORTEST && now > self.last_busy + calm)
+        let (age, idle) = (now - self.began, MAX_IDLE.min((self.last_busy - self.began) / 8));
+        age > if is_auto { AUTO_PATIENCE } else { PATIENCE } || (age > SHORTEST && now > self.last_busy + idle)
     }
 }
 
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_start_outlasts_a_calm_moment() {
+    fn a_long_start_outlasts_a_idle_moment() {
         let end = |is_busy: fn(u64) -> bool, is_auto| {
             let mut start = Start::now();
             (250..)

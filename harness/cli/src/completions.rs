@@ -4,7 +4,7 @@ use crate::exit::Failure;
 use crate::output::print_styled;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, CommandFactory};
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::plan::{FencingDevice, Storage, Workload};
 use splitbrain_frame::Manifest;
 use splitbrain_linear::models::ModelKind;
@@ -43,7 +43,7 @@ fn values(id: &str, systems: &[Manifest]) -> BTreeSet<&'static str> {
             .map(|environment| environment.name())
             .into(),
         "faults" | "fault" => FaultKind::families().map(FaultKind::name).collect(),
-        "shapes" => Grudge::ALL.map(Grudge::name).into(),
+        "shapes" => PartitionShape::ALL.map(PartitionShape::name).into(),
         "targets" => Target::TEXT_FORMS
             .split(", ")
             .filter(|form| !form.contains(':'))

@@ -6,7 +6,7 @@ use crate::exit::Failure;
 use crate::output::{format_terminal_table, print, print_json};
 use crate::serve::{RunFilter, RunIndex, RunSummary};
 use serde_json::{Value, json};
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{FaultKind, Severity};
 use splitbrain_experiment::Scenarios;
@@ -186,7 +186,7 @@ pub fn fault_mechanisms() -> (Vec<&'static str>, Vec<Vec<String>>) {
 /// Describes how each environment injects faults. Also lists the kinds of partition and the possible fault targets.
 fn fault_details() -> String {
     let (head, rows) = fault_mechanisms();
-    let shapes = Grudge::ALL.map(Grudge::name).join(", ");
+    let shapes = PartitionShape::ALL.map(PartitionShape::name).join(", ");
     format_terminal_table(&head, rows)
         + &format!(
             "partition shapes: {shapes}\ntargets: {targets}\n",

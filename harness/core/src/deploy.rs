@@ -41,7 +41,7 @@ pub use keys::{Column, KeyList, KeySelector};
 pub use observe::{Effects, Observe, SignalKey, WorkloadCommands, WriterRun, has_group};
 pub use selector::{Scalar, Selector};
 pub use servers::ServerKind;
-pub use survey::Sighting;
+pub use survey::Observation;
 
 use crate::calendar::TimeChange;
 use crate::machines::Machine;

@@ -268,7 +268,7 @@ impl FaultKind {
 
 named_enum! {
     /// Shape of a partition, which determines the blocked links.
-    pub enum Grudge: "partition shape" {
+    pub enum PartitionShape: "partition shape" {
         /// The targets are separated from all other hosts.
         IsolateOne = "isolate-one",
         /// The hosts are separated into two halves.

@@ -160,10 +160,10 @@ pub trait Generator {
 }
 
 /// Follows the events of a run, and tells the runner when a phase would end too early for a verdict.
-pub trait Lookout {
-    /// Informs the lookout about a new event of the history.
+pub trait PhaseExtender {
+    /// Informs the phase extender about a new event of the history.
     fn notify(&mut self, event: &Event);
-    /// Returns `true` if the setup phase or the recovery phase must go on. The lookout must limit this time.
+    /// Returns `true` if the setup phase or the recovery phase must go on. The phase extender must limit this time.
     fn prolongs_phase(&mut self, now: Nanos) -> bool;
     /// Returns the hosts whose faults must go on, because no replica has taken over yet.
     fn held_hosts(&self, now: Nanos) -> Vec<Name>;

@@ -14,7 +14,7 @@ use crate::link::LinkSet;
 use crate::name::Name;
 use crate::named::named_enum;
 use crate::point::Point;
-use crate::steps::{StepFault, Trap};
+use crate::steps::{RequestInterception, StepFault};
 use crate::time::{self, Nanos, format_exact};
 use crate::writes::WriteFault;
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ impl Impairment {
     }
 
     /// Returns what a host does for a fault that catches one request.
-    pub fn trap(&self) -> Option<Trap> {
+    pub fn interception(&self) -> Option<RequestInterception> {
         match self {
             Impairment::Write(fault) => Some((*fault).into()),
             Impairment::Step(fault) => Some(fault.into()),

@@ -20,7 +20,7 @@ mod keys;
 
 use crate::action::{Action, Disk, ProcessSignal, Skew, TrafficShape, UnsyncedWrites};
 use crate::event::{Body, Event, Kind};
-use crate::fault::{FaultKind, Grudge, Target};
+use crate::fault::{FaultKind, PartitionShape, Target};
 use crate::impairment::{ConnectionFault, Corruption, CpuLimit, DnsFailure, FaultCommands, Impairment};
 use crate::point::Point;
 use crate::time::{self, Nanos, format_exact};
@@ -76,7 +76,7 @@ pub struct ScheduledFault {
     pub fault: FaultKind,
     /// `partition`: [shape of the partition](faults.md#partitions). Default: `"isolate-one"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shape: Option<Grudge>,
+    pub shape: Option<PartitionShape>,
     /// Hosts that the fault affects; the default is `leader` for `resign`, `leader-from-servers` and
     /// `leader-from-storage`, and `role:candidate` for `candidates-from-servers`. Default: `"one"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -248,8 +248,8 @@ impl ScheduledFault {
     }
 
     /// Returns the key `shape`. The links of a cut are single links.
-    pub fn partition_shape(&self) -> Option<Grudge> {
-        self.shape.or(self.cut.as_ref().map(|_| Grudge::SingleLink))
+    pub fn partition_shape(&self) -> Option<PartitionShape> {
+        self.shape.or(self.cut.as_ref().map(|_| PartitionShape::SingleLink))
     }
 
     /// Returns the links of the key `cut`.
@@ -296,7 +296,7 @@ impl fmt::Display for ScheduledFault {
         if let Some(cut) = &self.cut {
             write!(f, "cut {cut}")?;
         } else {
-            f.write_str(self.shape.map_or(self.fault.display_name(), Grudge::name))?;
+            f.write_str(self.shape.map_or(self.fault.display_name(), PartitionShape::name))?;
             match self.hosts.as_slice() {
                 [] => self.target.as_ref().map_or(Ok(()), |target| write!(f, " {target}"))?,
                 hosts => hosts.iter().try_for_each(|host| write!(f, " {host}"))?,

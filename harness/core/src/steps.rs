@@ -63,9 +63,9 @@ impl StepFault {
     }
 }
 
-/// The requests that a [`Trap`] waits for.
+/// The requests that a [`RequestInterception`] waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Prey {
+pub enum RequestSelector {
     /// One that matches `writes`. In a transaction, its commit.
     Write,
     /// The same, if it has a job.
@@ -76,33 +76,33 @@ pub enum Prey {
 
 /// What a host needs to know about a fault that catches one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trap {
+pub struct RequestInterception {
     /// Which request is caught.
-    pub prey: Prey,
+    pub selector: RequestSelector,
     /// What happens to it.
     pub disturbance: Disturbance,
     /// Whether all other traffic of the host is dropped while its request waits.
     pub isolates: bool,
 }
 
-impl From<WriteFault> for Trap {
-    fn from(fault: WriteFault) -> Trap {
-        let (prey, disturbance) = match fault {
-            WriteFault::Late => (Prey::Write, Disturbance::LateRequest),
-            WriteFault::LostAnswer => (Prey::JobWrite, Disturbance::NoAnswer),
+impl From<WriteFault> for RequestInterception {
+    fn from(fault: WriteFault) -> RequestInterception {
+        let (selector, disturbance) = match fault {
+            WriteFault::Late => (RequestSelector::Write, Disturbance::LateRequest),
+            WriteFault::LostAnswer => (RequestSelector::JobWrite, Disturbance::NoAnswer),
         };
-        Trap {
-            prey,
+        RequestInterception {
+            selector,
             disturbance,
             isolates: fault == WriteFault::Late,
         }
     }
 }
 
-impl From<&StepFault> for Trap {
-    fn from(fault: &StepFault) -> Trap {
-        Trap {
-            prey: Prey::Step(fault.step.clone()),
+impl From<&StepFault> for RequestInterception {
+    fn from(fault: &StepFault) -> RequestInterception {
+        RequestInterception {
+            selector: RequestSelector::Step(fault.step.clone()),
             disturbance: fault.disturbance,
             isolates: false,
         }

@@ -322,7 +322,7 @@ impl CandidateLine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::deploy::Sighting;
+    use crate::deploy::Observation;
 
     fn check(line: &str) {
         let parsed = CandidateLine::parse(line.as_bytes()).unwrap();
@@ -331,10 +331,10 @@ mod tests {
 
     #[test]
     fn secrets_are_masked_in_the_lines_and_fields_of_a_survey() {
-        let sightings = |text: &str| {
+        let observations = |text: &str| {
             let (url, place, value) = ("http://{ip}/".into(), Default::default(), text.into());
-            [Sighting::Line(text.into()), Sighting::Field { url, place, value }]
-                .map(|it| CandidateLine::Event(UnsolicitedEvent::Surveyed { sighting: it.into() }).to_json())
+            [Observation::Line(text.into()), Observation::Field { url, place, value }]
+                .map(|it| CandidateLine::Event(UnsolicitedEvent::Surveyed { observation: it.into() }).to_json())
         };
         let secrets = Secrets::new(["hunter2".to_string()]);
         let mask = |line: String| {
@@ -342,7 +342,7 @@ mod tests {
                 .unwrap()
                 .to_json()
         };
-        assert_eq!(sightings("key=hunter2").map(mask), sightings("key=<secret>"));
+        assert_eq!(observations("key=hunter2").map(mask), observations("key=<secret>"));
     }
 
     #[test]

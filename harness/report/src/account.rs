@@ -120,36 +120,36 @@ impl<'a> Narrator<'a> {
 
     /// Like [`Narrator::account`]. A finding about a key is told with the leaders of this key.
     pub fn account_with_keys(&self, finding: &Finding, keys: &'a Keys) -> Account<'a> {
-        match keys.scene(self.run, finding.first.anomaly) {
+        match keys.subject(self.run, finding.first.anomaly) {
             Some(key) => Narrator::of_events(self.run, &key.events, &key.timeline, self.logs).account(finding),
             None => self.account(finding),
         }
     }
 
     pub fn account(&self, finding: &Finding) -> Account<'a> {
-        let (anomaly, scene) = (finding.first.anomaly, finding.scene());
+        let (anomaly, subject) = (finding.first.anomaly, finding.subject());
         let (mut steps, notes) = self.evidence(anomaly);
-        if !std::ptr::eq(anomaly, scene) {
-            steps.extend(self.conclusion(scene));
+        if !std::ptr::eq(anomaly, subject) {
+            steps.extend(self.conclusion(subject));
         }
         let votes = votes::steps(self.run, &self.notable, &self.logs.votes, anomaly);
-        let faults = self.faults(scene, &votes);
-        let earliest = scene.from - lookback(&self.run.header.promises).max((scene.to - scene.from) * 2);
+        let faults = self.faults(subject, &votes);
+        let earliest = subject.from - lookback(&self.run.header.promises).max((subject.to - subject.from) * 2);
         // The start of a fault is in the window, unless it lies much earlier than the anomaly.
         let times = (faults.iter().filter_map(|fault| fault.active_since)).chain(votes.iter().map(|vote| vote.time));
-        let from = times.filter(|time| *time >= earliest).fold(scene.from, Nanos::min);
+        let from = times.filter(|time| *time >= earliest).fold(subject.from, Nanos::min);
         steps.extend(votes);
         for (n, fault) in faults.iter().enumerate() {
             let importance = [Importance::ClosestFault, Importance::OtherFault][n.min(1)];
-            steps.extend(self.fault_steps(fault, scene.to, importance));
+            steps.extend(self.fault_steps(fault, subject.to, importance));
         }
         // A fault can end a reign before its injection is confirmed.
         let requests = faults
             .iter()
             .filter(|fault| fault.active_since == Some(from))
             .map(|fault| fault.requested_at);
-        steps.extend(self.leadership(scene, requests.fold(from, Nanos::min), from));
-        steps.extend(self.log_lines(scene, from, &faults));
+        steps.extend(self.leadership(subject, requests.fold(from, Nanos::min), from));
+        steps.extend(self.log_lines(subject, from, &faults));
         let steps = select(steps);
         let is_told = |fault: &&FaultSpan| steps.iter().any(|step| self.fault_of(step) == Some(fault.fault_number));
         let faults = Vec::from_iter(faults.into_iter().filter(is_told));
@@ -157,10 +157,10 @@ impl<'a> Narrator<'a> {
             .chain(steps.iter().filter_map(|step| step.host))
             .chain(faults.iter().flat_map(|fault| fault.targets.iter().copied()));
         let mut seen = BTreeSet::new();
-        let close = (steps.iter().map(|step| step.time)).filter(|time| *time <= scene.to + NEAR);
+        let close = (steps.iter().map(|step| step.time)).filter(|time| *time <= subject.to + NEAR);
         Account {
             hosts: hosts.filter(|host| seen.insert(*host)).collect(),
-            window: padded(from, close.fold(scene.to, Nanos::max), self.timeline.end),
+            window: padded(from, close.fold(subject.to, Nanos::max), self.timeline.end),
             steps,
             notes,
             faults,
@@ -217,7 +217,7 @@ impl<'a> Narrator<'a> {
     }
 
     /// Selects the faults of an account. The first choice is a fault that hit a voter between two of its votes.
-    fn faults(&self, scene: &Anomaly, votes: &[Step]) -> Vec<&'a FaultSpan> {
+    fn faults(&self, subject: &Anomaly, votes: &[Step]) -> Vec<&'a FaultSpan> {
         let is_between_votes = |fault: &&FaultSpan| {
             votes.windows(2).any(|pair| {
                 let is_target = pair[0].host.is_some_and(|voter| fault.targets.contains(&voter));
@@ -229,9 +229,9 @@ impl<'a> Narrator<'a> {
         };
         let mut faults = Vec::from_iter(self.timeline.faults.iter().filter(is_between_votes));
         if faults.is_empty() {
-            faults = related_faults(self.run.header, self.timeline, scene);
+            faults = related_faults(self.run.header, self.timeline, subject);
             // A further fault must last until the first one begins, or until one timeout before the anomaly.
-            let recent = scene.from - Nanos(lookback(&self.run.header.promises).0 / 3);
+            let recent = subject.from - Nanos(lookback(&self.run.header.promises).0 / 3);
             let start = faults.first().and_then(|fault| fault.active_since);
             let since = start.map_or(recent, |start| start.min(recent));
             faults.retain(|fault| fault.healed.is_none_or(|healed| healed >= since));
@@ -274,20 +274,20 @@ impl<'a> Narrator<'a> {
 
     /// Tells who led between `before` and `from`, what happened to the leaders until the end of the anomaly, and a
     /// step-down directly after it. Events of the hosts of the anomaly come first.
-    fn leadership(&self, scene: &Anomaly, before: Nanos, from: Nanos) -> Vec<Step> {
+    fn leadership(&self, subject: &Anomaly, before: Nanos, from: Nanos) -> Vec<Step> {
         let lanes = self.timeline.host_timelines.iter();
         let reigns = lanes
             .flat_map(|lane| &lane.reigns)
             .filter(|reign| reign.from < from && before <= reign.to);
         let elections = reigns.flat_map(|reign| self.between(reign.from, reign.from));
         let elections = elections.filter(|event| matches!(event.body, Body::Elected { .. } | Body::Wrote(..)));
-        let mut events = Vec::from_iter(elections.chain(self.between(from, scene.to + NEAR)));
-        let is_involved = |event: &Event| event.body.host().is_some_and(|host| scene.hosts.contains(&host));
+        let mut events = Vec::from_iter(elections.chain(self.between(from, subject.to + NEAR)));
+        let is_involved = |event: &Event| event.body.host().is_some_and(|host| subject.hosts.contains(&host));
         events.retain(|event| match event.body {
             Body::Deposed { .. } if is_involved(event) => true,
             // The checker of this guarantee tells the crashes.
-            Body::Exited { .. } if scene.guarantee.family() == Guarantee::Restart => false,
-            _ => event.time <= scene.to,
+            Body::Exited { .. } if subject.guarantee.family() == Guarantee::Restart => false,
+            _ => event.time <= subject.to,
         });
         events.sort_by_key(|event| (!is_involved(event), std::cmp::Reverse(event.index)));
         let tell = |event: &&Event| {
@@ -303,7 +303,7 @@ impl<'a> Narrator<'a> {
 
     /// Quotes the last errors of the hosts of the anomaly, and the last lines of the servers about their election.
     /// Servers that a fault has hit come first.
-    fn log_lines(&self, scene: &Anomaly, from: Nanos, faults: &[&FaultSpan]) -> Vec<Step> {
+    fn log_lines(&self, subject: &Anomaly, from: Nanos, faults: &[&FaultSpan]) -> Vec<Step> {
         let servers = self
             .run
             .header
@@ -311,9 +311,9 @@ impl<'a> Narrator<'a> {
             .iter()
             .filter(|host| host.role == HostRole::Server);
         let servers = Vec::from_iter(servers.map(|host| host.name));
-        let is_error = |line: &LogLine| line.level == Level::Error && scene.hosts.contains(&line.host);
+        let is_error = |line: &LogLine| line.level == Level::Error && subject.hosts.contains(&line.host);
         let is_wanted = |line: &&LogLine| {
-            (from..=scene.to).contains(&line.time)
+            (from..=subject.to).contains(&line.time)
                 && (is_error(line) || (line.is_about_election && servers.contains(&line.host)))
         };
         let mut lines = Vec::from_iter(self.logs.lines.iter().filter(is_wanted));

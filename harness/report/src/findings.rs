@@ -80,7 +80,7 @@ impl<'a> Finding<'a> {
 
     /// Returns the anomaly at whose time the harm was done. Some checkers read the data only at the end of the run. If
     /// overlaps of leaders or of work before this can be the cause, the result is the most important overlap.
-    pub(crate) fn scene(&self) -> &'a Anomaly {
+    pub(crate) fn subject(&self) -> &'a Anomaly {
         let first = self.first.anomaly;
         let is_cause = |other: &&Anomaly| other.to < first.from && may_cause(other, first, Nanos::ZERO);
         let overlaps = self
@@ -367,14 +367,14 @@ mod tests {
     }
 
     #[test]
-    fn the_scene_of_interleaved_effects_is_the_double_work() {
+    fn the_subject_of_interleaved_effects_is_the_double_work() {
         let sketches = [
             (Violation, OrderedEffects, 40, "n1"),
             (Violation, ExclusiveWork, 10, "n1"),
         ];
         let verdicts = sketches.map(|sketch| Verdict::new("", String::new(), vec![anomaly(sketch)]));
         assert_eq!(
-            group_anomalies(&[], &verdicts)[0].scene().guarantee.family(),
+            group_anomalies(&[], &verdicts)[0].subject().guarantee.family(),
             ExclusiveWork
         );
     }

@@ -27,7 +27,7 @@ pub(crate) struct KeyLane {
 }
 
 /// The history of one key.
-pub(crate) struct KeyScene {
+pub(crate) struct KeySubject {
     pub events: Vec<Event>,
     pub timeline: Timeline,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Keys {
     pub lanes: Vec<KeyLane>,
     /// Number of the other keys, and of their elections.
     pub others: (u64, u64),
-    scenes: BTreeMap<String, KeyScene>,
+    subjects: BTreeMap<String, KeySubject>,
 }
 
 /// Returns the key that the evidence of `anomaly` names.
@@ -105,14 +105,14 @@ impl Keys {
             let mut events = Vec::new();
             history.replay(&key, |event| events.push(event.clone()));
             let timeline = Timeline::of_key(run.header, &events);
-            keys.scenes.insert(key, KeyScene { events, timeline });
+            keys.subjects.insert(key, KeySubject { events, timeline });
         }
         (keys, all)
     }
 
     /// Returns the history of the key of the first anomaly of a finding.
-    pub fn scene(&self, run: &Run, anomaly: &Anomaly) -> Option<&KeyScene> {
-        self.scenes.get(&key_of(run, anomaly)?)
+    pub fn subject(&self, run: &Run, anomaly: &Anomaly) -> Option<&KeySubject> {
+        self.subjects.get(&key_of(run, anomaly)?)
     }
 
     /// Returns the number of all keys, and of their elections.

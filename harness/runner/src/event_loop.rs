@@ -12,7 +12,7 @@
 //! - *final*: the loop queries all hosts again, and waits for the storage to confirm every successful client write.
 //! - *end*: the history is complete.
 //!
-//! A lookout can prolong the phases *setup* and *recovery*, so that faults meet a system at work, and anomalies have
+//! A phase extender can prolong the phases *setup* and *recovery*, so that faults meet a system at work, and anomalies have
 //! the time to show.
 //!
 //! A run fails if a helper process exits, if a host is lost, or if the effect of a fault cannot be verified. If a run
@@ -45,7 +45,7 @@ use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_analysis::keys::Holders;
 use splitbrain_analysis::writers::DerivedReigns;
 use splitbrain_core::event::{FaultStep, Kind, Process, RunPhase};
-use splitbrain_core::generator::Lookout;
+use splitbrain_core::generator::PhaseExtender;
 use splitbrain_core::op::Outcome;
 use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::world::{World, WorldEvent};
@@ -130,7 +130,7 @@ pub type Watcher<'a> = &'a dyn Fn(&Event);
 pub fn execute_run<'a>(
     mut setup: EventLoopInputs<'a>,
     plan: &Plan,
-    lookout: Option<Box<dyn Lookout>>,
+    phase_extender: Option<Box<dyn PhaseExtender>>,
     watcher: Option<Watcher<'a>>,
 ) -> RunOutcome {
     let revocations = revocations::Revocations::of(plan, setup.limits.recovery_timeout);
@@ -159,7 +159,7 @@ pub fn execute_run<'a>(
         active_faults: SmallMap::default(),
         input: setup,
         state,
-        lookout,
+        phase_extender,
         watcher,
         pace,
         calendar,
@@ -201,7 +201,7 @@ const MIN_STALL: Nanos = Nanos::secs(1);
 struct Loop<'a> {
     input: EventLoopInputs<'a>,
     state: RunState,
-    lookout: Option<Box<dyn Lookout>>,
+    phase_extender: Option<Box<dyn PhaseExtender>>,
     watcher: Option<Watcher<'a>>,
     /// `None` if the run has real speed.
     pace: Option<pace::Pace>,
@@ -210,7 +210,7 @@ struct Loop<'a> {
     follows_exits: bool,
     /// Zero if the hosts are always asked often.
     heartbeat: Nanos,
-    /// Whether the lookout keeps the current phase open, also beyond its time limit.
+    /// Whether the phase extender keeps the current phase open, also beyond its time limit.
     is_prolonged: bool,
     /// Time that the setup phase has got beyond its limit, because the start advanced.
     setup_extension: Nanos,
@@ -271,9 +271,9 @@ impl Loop<'_> {
             self.advance_pace(now, Some(self.last));
             self.advance_calendar(now);
         }
-        if let Some(lookout) = &mut self.lookout {
-            self.input.nemesis.hold_faults(lookout.held_hosts(now));
-            if lookout.ends_faults(now) {
+        if let Some(phase_extender) = &mut self.phase_extender {
+            self.input.nemesis.hold_faults(phase_extender.held_hosts(now));
+            if phase_extender.ends_faults(now) {
                 self.input.nemesis.end_faults(now);
             }
         }
@@ -304,7 +304,7 @@ impl Loop<'_> {
             self.detect_stall();
             self.world_event(time, event);
         } else if self.pace.is_some() {
-            // No older event waits. In a calm run, a change of the speed would otherwise get a time long ago.
+            // No older event waits. In a fault-free run, a change of the speed would otherwise get a time long ago.
             self.last = self.last.max(now);
             self.skip_time();
         }
@@ -584,8 +584,8 @@ impl Loop<'_> {
         if let Some(pace) = &mut self.pace {
             pace.apply_event(event);
         }
-        if let Some(lookout) = &mut self.lookout {
-            lookout.notify(event);
+        if let Some(phase_extender) = &mut self.phase_extender {
+            phase_extender.notify(event);
         }
         self.input.nemesis.notify(event);
         self.input.workload.notify(event);

@@ -7,7 +7,7 @@ use crate::generator::{Generator, OUTAGES, Pattern};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::FaultKind::{Clock, Connection, Kill, Partition, Pause, Point, Terminate};
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::impairment::{ConnectionMode, WhichConnection};
 use splitbrain_core::point::{Call, CallError};
 use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
@@ -88,7 +88,11 @@ impl Generator {
         let mut fault = self.draw(OUTAGES, &[Target::All], at, lasting);
         select_all_connections(&mut fault, ConnectionMode::Blackhole);
         let fault = match fault.fault {
-            Partition => self.reshape(fault, Grudge::CandidatesFromServers, Target::Role(HostRole::Candidate)),
+            Partition => self.reshape(
+                fault,
+                PartitionShape::CandidatesFromServers,
+                Target::Role(HostRole::Candidate),
+            ),
             _ => self.retarget(fault, &[Target::Role(HostRole::Server)]),
         };
         self.script.push(fault);
@@ -100,7 +104,7 @@ impl Generator {
     fn outage_of_standby(&mut self, at: Nanos) -> Nanos {
         let absence = self.between(1.1, 3.0);
         let fault = self.draw(OUTAGES, &[Target::NonLeader], at, absence);
-        let fault = self.reshape(fault, Grudge::IsolateOne, Target::NonLeader);
+        let fault = self.reshape(fault, PartitionShape::IsolateOne, Target::NonLeader);
         self.script.push(fault);
         let start = match self.rng.random_range(0..3) {
             0 => return at + absence,
@@ -235,11 +239,11 @@ impl Generator {
         }
         let fault = self.draw(&[Partition], std::slice::from_ref(&target), at, lasting);
         self.kinds = kinds;
-        self.reshape(fault, Grudge::IsolateOne, target)
+        self.reshape(fault, PartitionShape::IsolateOne, target)
     }
 
     /// Gives a partition another shape and target, if the plan and the cluster allow them. Other faults are unchanged.
-    fn reshape(&mut self, fault: ScheduledFault, shape: Grudge, target: Target) -> ScheduledFault {
+    fn reshape(&mut self, fault: ScheduledFault, shape: PartitionShape, target: Target) -> ScheduledFault {
         let changed = ScheduledFault {
             shape: Some(shape),
             ..fault.clone()

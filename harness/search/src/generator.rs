@@ -11,7 +11,7 @@ use crate::timers::{Timers, scale};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use splitbrain_core::FaultKind::{Kill, Partition, Pause};
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Environment, FaultKind, Header, Holds, HostRole, Name, Nanos, Plan, seed};
@@ -107,8 +107,8 @@ impl Generator {
     pub(crate) fn schedule(&mut self) -> Vec<ScheduledFault> {
         self.kinds = next_of_round(&mut self.unused_kind_sets, &self.kind_sets, &mut self.rng);
         // Some runs start without faults, because the leader of a healthy cluster must be stable.
-        let is_calm = self.rng.random_ratio(1, 6);
-        let mut at = if is_calm {
+        let is_fault_free = self.rng.random_ratio(1, 6);
+        let mut at = if is_fault_free {
             scale(self.time_limit, 0.3)
         } else {
             Nanos::ZERO
@@ -212,7 +212,12 @@ impl Generator {
         for _ in 0..8 {
             let is_outage = matches!(
                 fault.partition_shape(),
-                None | Some(Grudge::IsolateOne | Grudge::MinorityMajority | Grudge::OneWay | Grudge::LeaderFromServers)
+                None | Some(
+                    PartitionShape::IsolateOne
+                        | PartitionShape::MinorityMajority
+                        | PartitionShape::OneWay
+                        | PartitionShape::LeaderFromServers
+                )
             );
             if kinds != OUTAGES || is_outage {
                 break;

@@ -7,7 +7,7 @@ use crate::timers::scale;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use splitbrain_core::FaultKind::{self, Disk, Kill, Membership, Packet, Partition, Pause, Resign};
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
 use splitbrain_core::{HostRole, Nanos, TrafficShape};
 use std::num::NonZeroU32;
@@ -153,7 +153,7 @@ impl Generator {
             if round == 0 || fault.when.is_none() {
                 fault = fault.at_time(end);
             }
-            fault.shape = fault.shape.and(Some(Grudge::IsolateOne));
+            fault.shape = fault.shape.and(Some(PartitionShape::IsolateOne));
             let fault = self.retarget(fault, &[Target::Leader]);
             self.script.push(fault);
             end += self.between(1.5, 2.2);
@@ -189,7 +189,7 @@ impl Generator {
     fn isolated_leader(&mut self, at: Nanos) -> Nanos {
         let lasting = self.between(4.0, 9.0);
         let mut fault = self.draw(&[Partition], &[], at, lasting);
-        fault.shape = fault.shape.and(Some(Grudge::IsolateOne));
+        fault.shape = fault.shape.and(Some(PartitionShape::IsolateOne));
         let fault = self.retarget(fault, &[Target::Leader]);
         self.script.push(fault);
         at + lasting
@@ -200,7 +200,7 @@ impl Generator {
         let lasting = self.between(2.2, 3.0);
         self.add(OUTAGES, &[Target::Leader], at, lasting);
         let mut split = self.draw(&[Partition], &[], at, lasting).with_target(Target::One);
-        split.shape = split.shape.and(Some(Grudge::Halves));
+        split.shape = split.shape.and(Some(PartitionShape::Halves));
         self.script.push(split);
         at + lasting
     }

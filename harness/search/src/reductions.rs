@@ -4,7 +4,7 @@ use crate::observation::{Finding, Observation};
 use crate::timers::{Timers, scale};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::impairment::{ConnectionFault, WhichConnection};
 use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
 use splitbrain_core::seed::Rng;
@@ -39,7 +39,13 @@ pub(crate) fn size(plan: &Plan) -> impl Ord + use<> {
         plan.time_limit,
         plan.nodes.wrapping_sub(1),
         (plan.rate * 1e3) as u64,
-        sum(|fault| u64::from(fault.partition_shape().is_some_and(|shape| shape != Grudge::IsolateOne))),
+        sum(|fault| {
+            u64::from(
+                fault
+                    .partition_shape()
+                    .is_some_and(|shape| shape != PartitionShape::IsolateOne),
+            )
+        }),
         sum(|fault| fault.named_hosts().len().max(1) as u64),
         sum(|fault| {
             u64::from(
@@ -296,7 +302,7 @@ impl Case {
                     change(&|fault| *fault = fault.clone().with_cut(others()));
                 }
             } else {
-                change(&|fault| fault.shape = fault.shape.and(Some(Grudge::IsolateOne)));
+                change(&|fault| fault.shape = fault.shape.and(Some(PartitionShape::IsolateOne)));
                 for host in (0..fault.hosts.len()).filter(|_| fault.hosts.len() > 1) {
                     change(&|fault| _ = fault.hosts.remove(host));
                 }

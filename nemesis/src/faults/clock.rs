@@ -2,12 +2,12 @@
 //!
 //! While a process runs, its monotonic clock must not be set back. If a fault has moved the clock ahead, the nemesis
 //! therefore corrects the clock and restarts the processes.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, Streams};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Action, ClockOffset, HostRole, Nanos, Skew, SkewedClocks, UnsyncedWrites};
@@ -16,7 +16,7 @@ use splitbrain_core::{Action, ClockOffset, HostRole, Nanos, Skew, SkewedClocks, 
 pub(super) struct Clock(Skew);
 
 impl Fault for Clock {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         use Target::{All, Leader, Majority, Minority, NonLeader, One, Role};
         vec![FaultScope {
             excluded: &[(
@@ -59,10 +59,10 @@ impl Fault for Clock {
         script.clock = Some(self.0);
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
         let skew = self.0;
-        let what = format!("clock of {}: {skew}", strike.names());
-        let hosts = strike.targets;
+        let what = format!("clock of {}: {skew}", arguments.names());
+        let hosts = arguments.targets;
         let mut healing = vec![Action::Clock {
             hosts: hosts.clone(),
             skew: Skew::default(),

@@ -1,8 +1,8 @@
 //! Implements faults that the user defines with three shell commands.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 use splitbrain_core::impairment::{FaultCommands, Impairment};
 use splitbrain_core::script::ScheduledFault;
 
@@ -27,7 +27,7 @@ fn start_of(line: &str) -> &str {
 }
 
 impl Fault for Command {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             allows_storage: true,
             ..FaultScope::of_hosts(FaultKind::Command)
@@ -49,10 +49,10 @@ impl Fault for Command {
         }
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
         let line = self.0.inject.trim().lines().next().unwrap_or_default();
-        let what = format!("command on {}: {}", strike.names(), start_of(line));
-        Some(impair(what, &strike, Impairment::Command(self.0.clone())))
+        let what = format!("command on {}: {}", arguments.names(), start_of(line));
+        Some(impair(what, &arguments, Impairment::Command(self.0.clone())))
     }
 
     fn host_support(&self) -> HostSupport {

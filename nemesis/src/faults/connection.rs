@@ -1,10 +1,10 @@
 //! Implements faults of single TCP connections. The affected host selects the connections, because only the host knows
 //! which connections are open. Failing requests use the same rules, so this module implements them too.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, Streams, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::impairment::{ConnectionFault, ConnectionMode, Impairment, WhichConnection};
 use splitbrain_core::script::ScheduledFault;
 
@@ -22,7 +22,7 @@ impl Connection {
 }
 
 impl Fault for Connection {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             allows_storage: true,
             targets: &[Target::Leader, Target::One, Target::NonLeader, Target::Minority],
@@ -56,15 +56,15 @@ impl Fault for Connection {
         script.connection = Some(self.fault.clone());
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
         let mode = self
             .fault
             .failing_requests()
             .map_or(self.fault.mode.name(), |_| "failing requests");
-        let what = format!("{mode} of {}: {}", strike.names(), self.fault);
+        let what = format!("{mode} of {}: {}", arguments.names(), self.fault);
         Some(OpenEffect {
             kind: self.kind,
-            ..impair(what, &strike, Impairment::Connection(self.fault.clone()))
+            ..impair(what, &arguments, Impairment::Connection(self.fault.clone()))
         })
     }
 

@@ -2,12 +2,12 @@
 //!
 //! A correct server may refuse to run with a damaged file. The healing then restores the file, and the runner restarts
 //! the server like any crashed process.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, Streams, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
 use splitbrain_core::Action;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::impairment::{Corruption, FileDamage, Impairment};
 use splitbrain_core::script::ScheduledFault;
 
@@ -15,7 +15,7 @@ use splitbrain_core::script::ScheduledFault;
 pub(super) struct Corrupt(Corruption);
 
 impl Fault for Corrupt {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             targets: &[Target::Leader, Target::One, Target::NonLeader],
             ..FaultScope::of_disks(FaultKind::Corrupt)
@@ -45,11 +45,16 @@ impl Fault for Corrupt {
         script.corrupt = Some(Box::new(self.0.clone()));
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
         let file = self.0.file.as_deref().unwrap_or("a file");
-        let what = format!("corrupt {file} of {}: {}", strike.names(), self.0.mode.name());
-        let mut effect = impair(what, &strike, Impairment::Corrupt(self.0.clone()));
-        effect.healing.insert(0, Action::Start { hosts: strike.targets });
+        let what = format!("corrupt {file} of {}: {}", arguments.names(), self.0.mode.name());
+        let mut effect = impair(what, &arguments, Impairment::Corrupt(self.0.clone()));
+        effect.healing.insert(
+            0,
+            Action::Start {
+                hosts: arguments.targets,
+            },
+        );
         effect.silences = true;
         Some(effect)
     }

@@ -1,11 +1,11 @@
 //! Implements CPU limits. The processes of a host run only for a share of each period, like a container that has used
 //! up its quota.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, Streams, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
 use splitbrain_core::Nanos;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 use splitbrain_core::impairment::{CpuLimit, Impairment};
 use splitbrain_core::script::ScheduledFault;
 
@@ -13,7 +13,7 @@ use splitbrain_core::script::ScheduledFault;
 pub(super) struct Cpu(CpuLimit);
 
 impl Fault for Cpu {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope::of_hosts(FaultKind::Cpu)]
     }
 
@@ -38,9 +38,9 @@ impl Fault for Cpu {
         script.cpu = Some(self.0);
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let what = format!("CPU limit of {}: {}", strike.names(), self.0);
-        Some(impair(what, &strike, Impairment::Cpu(self.0)))
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let what = format!("CPU limit of {}: {}", arguments.names(), self.0);
+        Some(impair(what, &arguments, Impairment::Cpu(self.0)))
     }
 
     fn host_support(&self) -> HostSupport {

@@ -4,11 +4,11 @@
 //! Only hosts with the role `member` or `server` keep state on disk. A process may exit when its disk is full or a sync
 //! fails. To heal a disk fault, the nemesis first repairs the disk and then starts the processes that have exited.
 use super::kill::kill;
-use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike, percent};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, Streams, percent};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Action, Nanos, UnsyncedWrites};
@@ -27,7 +27,7 @@ impl Default for Disk {
 }
 
 impl Fault for Disk {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope::of_disks(FaultKind::Disk)]
     }
 
@@ -75,16 +75,16 @@ impl Fault for Disk {
         }
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let names = strike.names();
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let names = arguments.names();
         let disk = match self {
             Disk::Unhealthy(disk) => *disk,
             Disk::PowerCut(unsynced) => {
                 let what = format!("power cut of {names}: {}", describe(*unsynced));
-                return Some(kill(FaultKind::Disk, what, strike, *unsynced));
+                return Some(kill(FaultKind::Disk, what, arguments, *unsynced));
             }
         };
-        let hosts = strike.targets;
+        let hosts = arguments.targets;
         let mut healing = vec![Action::Disk {
             hosts: hosts.clone(),
             disk: splitbrain_core::Disk::default(),

@@ -1,9 +1,9 @@
 //! Implements faults of the name resolution. The queries of some hosts fail or time out.
-use super::{Fault, InjectionSupport, Platform, Streams, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, InjectionSupport, Platform, Streams, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 use splitbrain_core::impairment::{DnsFailure, Impairment};
 use splitbrain_core::script::ScheduledFault;
 
@@ -11,7 +11,7 @@ use splitbrain_core::script::ScheduledFault;
 pub(super) struct Dns(DnsFailure);
 
 impl Fault for Dns {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope::of_links(FaultKind::Dns)]
     }
 
@@ -32,13 +32,13 @@ impl Fault for Dns {
         script.dns = Some(self.0);
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
         let effect = match self.0 {
             DnsFailure::Fail => "fail",
             DnsFailure::Timeout => "time out",
         };
-        let what = format!("DNS queries of {} {effect}", strike.names());
-        Some(impair(what, &strike, Impairment::Dns(self.0)))
+        let what = format!("DNS queries of {} {effect}", arguments.names());
+        Some(impair(what, &arguments, Impairment::Dns(self.0)))
     }
 
     fn injection_support(&self, platform: Platform) -> InjectionSupport {

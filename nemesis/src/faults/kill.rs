@@ -6,11 +6,11 @@
 //!
 //! If a kill has `upgrade = true`, the server restarts with the executable given by `--upgrade-to`. The upgrade is
 //! complete when the restarted server reports a leader. Only then can the next upgrade start.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Strike};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::action::{ProcessSignal, Reconfiguration};
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Action, HostRole, UnsyncedWrites};
 
@@ -20,7 +20,7 @@ pub(super) struct Kill {
 }
 
 impl Fault for Kill {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             excluded: &[(
                 HostRole::Storage,
@@ -40,14 +40,14 @@ impl Fault for Kill {
         Ok(())
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
         let verb = if self.upgrade { "kill and upgrade" } else { "kill" };
-        let what = format!("{verb} {}", strike.process_names());
-        let process = strike.hit_process(FaultKind::Kill);
+        let what = format!("{verb} {}", arguments.process_names());
+        let process = arguments.hit_process(FaultKind::Kill);
         // The hosts stay observed, because systemd can start a unit at any time.
-        let units = (strike.topology.units).filter(|units| process.is_some() || units.are_restarted_by_systemd);
-        let of_units = units.map(|units| strike.signal(units.process(strike.process), ProcessSignal::Kill));
-        let mut effect = kill(FaultKind::Kill, what, strike, UnsyncedWrites::Kept);
+        let units = (arguments.topology.units).filter(|units| process.is_some() || units.are_restarted_by_systemd);
+        let of_units = units.map(|units| arguments.signal(units.process(arguments.process), ProcessSignal::Kill));
+        let mut effect = kill(FaultKind::Kill, what, arguments, UnsyncedWrites::Kept);
         if let Some(actions) = of_units {
             ((effect.injection, effect.healing), effect.silences) = (actions, false);
             return Some(effect);
@@ -83,8 +83,8 @@ impl Fault for Kill {
 }
 
 /// Creates the actions that inject and heal a kill. `unsynced` defines whether unsynced writes are lost.
-pub(super) fn kill(kind: FaultKind, what: String, strike: Strike, unsynced: UnsyncedWrites) -> OpenEffect {
-    let hosts = strike.targets;
+pub(super) fn kill(kind: FaultKind, what: String, arguments: FaultArguments, unsynced: UnsyncedWrites) -> OpenEffect {
+    let hosts = arguments.targets;
     OpenEffect {
         kind,
         what,

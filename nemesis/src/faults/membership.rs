@@ -5,17 +5,17 @@
 //! disk. The fault ends when the new server follows a leader.
 //!
 //! Caveat: only one server is outside the configuration at a time.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Strike};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::action::Reconfiguration;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::{Action, HostRole, UnsyncedWrites};
 
 pub(super) struct Membership;
 
 impl Fault for Membership {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             roles: &[HostRole::Member, HostRole::Server],
             min_hosts: 3,
@@ -25,15 +25,15 @@ impl Fault for Membership {
         }]
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let &host = strike.targets.first()?;
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let &host = arguments.targets.first()?;
         let step = |step| Action::Reconfigure { host, step };
         // The numbers of the changes increase during the run.
-        let change = 2 * strike.ledger.peek_number();
+        let change = 2 * arguments.ledger.peek_number();
         let (hosts, unsynced) = (vec![host], UnsyncedWrites::Kept);
         Some(OpenEffect {
             kind: FaultKind::Membership,
-            what: format!("remove and replace {}", strike.names()),
+            what: format!("remove and replace {}", arguments.names()),
             targets: vec![host],
             injection: step(Reconfiguration::Remove(change)),
             healing: vec![

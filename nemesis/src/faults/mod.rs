@@ -30,7 +30,7 @@ use crate::ledger::{Ledger, OpenEffect};
 use crate::topology::Topology;
 use rand::RngExt;
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::fault::Grudge;
+use splitbrain_core::fault::PartitionShape;
 use splitbrain_core::impairment::Impairment;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
@@ -42,7 +42,7 @@ use splitbrain_core::{Action, FaultKind, Name, SmallMap, seed};
 pub(crate) trait Fault {
     /// Describes which hosts this kind of fault can target. For a network partition, the list has one entry for each
     /// element of `shapes` (such as `bridge` or `one-way`). If `shapes` is empty, all shapes are used.
-    fn possible_targets(&self, shapes: &[Grudge]) -> Vec<FaultScope>;
+    fn possible_targets(&self, shapes: &[PartitionShape]) -> Vec<FaultScope>;
 
     fn randomize(&mut self, _: &mut Streams) {}
 
@@ -70,7 +70,7 @@ pub(crate) trait Fault {
 
     /// Creates the actions that inject and heal the fault on the selected targets. Returns `None` if the fault would
     /// have no effect.
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect>;
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect>;
 
     /// Returns whether and how this kind of fault can be injected on `platform`.
     fn injection_support(&self, platform: Platform) -> InjectionSupport;
@@ -169,7 +169,7 @@ impl Streams {
 }
 
 /// Arguments of `Fault::create_effect`, such as the hosts that the fault targets.
-pub(crate) struct Strike<'a> {
+pub(crate) struct FaultArguments<'a> {
     pub(crate) scope: FaultScope,
     pub(crate) targets: Vec<Name>,
     /// If set, the fault affects only the process with this name on each target host.
@@ -183,7 +183,7 @@ pub(crate) struct Strike<'a> {
     pub(crate) rng: &'a mut Rng,
 }
 
-impl Strike<'_> {
+impl FaultArguments<'_> {
     /// Returns the names of the targets, for example `n1` or `patroni on n1`.
     fn process_names(&self) -> String {
         self.process
@@ -212,7 +212,7 @@ impl Strike<'_> {
     /// Formats the targets as text, for example `n1 n2` or `n1 (leader)`.
     fn names(&self) -> String {
         let leader = if self.leader { " (leader)" } else { "" };
-        format!("{}{leader}", crate::grudges::list(&self.targets))
+        format!("{}{leader}", crate::partition_shapes::list(&self.targets))
     }
 }
 
@@ -303,8 +303,8 @@ fn on_real_hosts(platform: Platform, mechanism: &'static str) -> InjectionSuppor
 }
 
 /// Creates the actions that inject and heal an impairment of the targets.
-fn impair(what: String, strike: &Strike, impairment: Impairment) -> OpenEffect {
-    let (hosts, fault) = (|| strike.targets.clone(), strike.ledger.peek_number());
+fn impair(what: String, arguments: &FaultArguments, impairment: Impairment) -> OpenEffect {
+    let (hosts, fault) = (|| arguments.targets.clone(), arguments.ledger.peek_number());
     OpenEffect {
         kind: impairment.kind(),
         what,

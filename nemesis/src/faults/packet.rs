@@ -1,10 +1,10 @@
 //! Implements packet faults. The links of a host delay, lose, duplicate, reorder, corrupt or throttle packets.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike, percent};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, Streams, percent};
 use crate::applicability::FaultScope;
-use crate::grudges;
 use crate::ledger::OpenEffect;
+use crate::partition_shapes;
 use rand::RngExt;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Action, Link, LinkSet, Nanos, TrafficShape};
@@ -18,7 +18,7 @@ const MAX_DELAY: Nanos = Nanos::secs(60);
 pub(super) struct Packet(TrafficShape);
 
 impl Fault for Packet {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             allows_storage: true,
             targets: &[Target::Leader, Target::One, Target::All],
@@ -46,11 +46,11 @@ impl Fault for Packet {
         script.packets = Some(self.0);
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let links = grudges::between(&strike.targets, &strike.topology.all());
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let links = partition_shapes::between(&arguments.targets, &arguments.topology.all());
         let links: Vec<Link> = links
             .into_iter()
-            .filter(|&link| !strike.ledger.is_shaped(link))
+            .filter(|&link| !arguments.ledger.is_shaped(link))
             .collect();
         if links.is_empty() {
             return None;
@@ -58,8 +58,8 @@ impl Fault for Packet {
         let (links, shape) = (LinkSet::from(links), self.0);
         Some(OpenEffect {
             kind: FaultKind::Packet,
-            what: format!("packet links of {}: {}", strike.names(), describe(shape)),
-            targets: strike.targets,
+            what: format!("packet links of {}: {}", arguments.names(), describe(shape)),
+            targets: arguments.targets,
             injection: Action::Shape {
                 links: links.clone(),
                 shape,

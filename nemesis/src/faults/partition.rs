@@ -1,12 +1,12 @@
 //! Implements partitions. Some hosts cannot reach each other.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Strike, impair};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, impair};
 use crate::applicability::FaultScope;
-use crate::grudges::{self, Cut};
 use crate::ledger::OpenEffect;
+use crate::partition_shapes::{self, Cut};
 use crate::topology::Topology;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::impairment::Impairment;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Action, HostRole, Link, LinkSet, Name};
@@ -73,7 +73,7 @@ fn named_side(script: &ScheduledFault) -> Option<&[Name]> {
 /// Returns an error if the partition cannot do what the keys `cut` and `hosts` say.
 pub(crate) fn check_named_hosts(script: &ScheduledFault, topology: &Topology) -> Result<(), String> {
     if script.cut().is_some() {
-        let (uses, scope) = (StandIns::of(script, topology), scope(Grudge::SingleLink));
+        let (uses, scope) = (StandIns::of(script, topology), scope(PartitionShape::SingleLink));
         for (is_used, target) in [(uses.leader, Target::Leader), (uses.standby, Target::Standby)] {
             is_used.then(|| scope.check_target(topology, &target)).transpose()?;
         }
@@ -81,7 +81,7 @@ pub(crate) fn check_named_hosts(script: &ScheduledFault, topology: &Topology) ->
         return match script.named_hosts().into_iter().find(is_unknown) {
             Some(host) => Err(format!(
                 "unknown host '{host}' in cut: expected one of {}, or leader or standby",
-                grudges::list(&topology.all())
+                partition_shapes::list(&topology.all())
             )),
             None => Ok(()),
         };
@@ -91,9 +91,9 @@ pub(crate) fn check_named_hosts(script: &ScheduledFault, topology: &Topology) ->
         return Ok(());
     };
     let most = match shape {
-        Grudge::SingleLink => 2,
-        Grudge::Halves => n / 2,
-        Grudge::MinorityMajority | Grudge::Bridge => (n - 1) / 2,
+        PartitionShape::SingleLink => 2,
+        PartitionShape::Halves => n / 2,
+        PartitionShape::MinorityMajority | PartitionShape::Bridge => (n - 1) / 2,
         _ => usize::MAX,
     };
     match hosts.len() > most {
@@ -110,8 +110,12 @@ pub(crate) fn check_named_hosts(script: &ScheduledFault, topology: &Topology) ->
 }
 
 impl Fault for Partition {
-    fn possible_targets(&self, shapes: &[Grudge]) -> Vec<FaultScope> {
-        let shapes = if shapes.is_empty() { &Grudge::ALL } else { shapes };
+    fn possible_targets(&self, shapes: &[PartitionShape]) -> Vec<FaultScope> {
+        let shapes = if shapes.is_empty() {
+            &PartitionShape::ALL
+        } else {
+            shapes
+        };
         shapes.iter().copied().map(scope).collect()
     }
 
@@ -123,30 +127,34 @@ impl Fault for Partition {
         self.rejects = script.reject;
         self.names_side = named_side(script).is_some();
         self.links = match (script.shape, named_side(script)) {
-            (Some(Grudge::SingleLink), Some(&[src, dst])) => Some([Link { src, dst }].into()),
+            (Some(PartitionShape::SingleLink), Some(&[src, dst])) => Some([Link { src, dst }].into()),
             _ => script.cut().cloned(),
         };
         Ok(())
     }
 
-    fn create_effect(&self, mut strike: Strike) -> Option<OpenEffect> {
-        let grudge = strike.scope.shape.expect("the scope of a partition has a shape");
+    fn create_effect(&self, mut arguments: FaultArguments) -> Option<OpenEffect> {
+        let partition_shape = arguments.scope.shape.expect("the scope of a partition has a shape");
         let cut = match &self.links {
-            Some(links) => grudges::named(&strike.stand_ins.resolve(links)),
-            None => cut(grudge, self.names_side, &mut strike),
+            Some(links) => partition_shapes::named(&arguments.stand_ins.resolve(links)),
+            None => cut(partition_shape, self.names_side, &mut arguments),
         };
-        let shape = if self.links.is_some() { CUT } else { grudge.name() };
+        let shape = if self.links.is_some() {
+            CUT
+        } else {
+            partition_shape.name()
+        };
         if cut.links.is_empty() {
             return None;
         }
         let links: LinkSet = cut.links.into_iter().collect();
         if self.rejects {
             let ends = BTreeSet::from_iter(links.to_vec().iter().flat_map(|link| [link.src, link.dst]));
-            strike.targets = ends.into_iter().collect();
+            arguments.targets = ends.into_iter().collect();
             let what = format!("{shape}: {}, rejecting", cut.words);
             return Some(OpenEffect {
                 targets: cut.targets,
-                ..impair(what, &strike, Impairment::Reject(links))
+                ..impair(what, &arguments, Impairment::Reject(links))
             });
         }
         Some(OpenEffect {
@@ -172,10 +180,10 @@ impl Fault for Partition {
     }
 }
 
-fn scope(grudge: Grudge) -> FaultScope {
+fn scope(partition_shape: PartitionShape) -> FaultScope {
     use Target::{All, Leader, Minority, NonLeader, One, Role};
     let scope = FaultScope {
-        shape: Some(grudge),
+        shape: Some(partition_shape),
         min_hosts: 2,
         targets: &[Leader, One],
         ..FaultScope::of_links(FaultKind::Partition)
@@ -187,41 +195,41 @@ fn scope(grudge: Grudge) -> FaultScope {
         min_hosts: 1,
         ..scope
     };
-    match grudge {
-        Grudge::IsolateOne => FaultScope {
+    match partition_shape {
+        PartitionShape::IsolateOne => FaultScope {
             targets: &[Leader, One, Minority, NonLeader],
             needs_others: true,
             allows_storage: true,
             ..scope
         },
-        Grudge::OneWay => FaultScope {
+        PartitionShape::OneWay => FaultScope {
             targets: &[Leader, One, Minority],
             needs_others: true,
             allows_storage: true,
             ..scope
         },
-        Grudge::SingleLink => FaultScope {
+        PartitionShape::SingleLink => FaultScope {
             allows_storage: true,
             ..scope
         },
-        Grudge::Halves => scope,
-        Grudge::MinorityMajority | Grudge::Bridge => FaultScope { min_hosts: 3, ..scope },
-        Grudge::MajoritiesRing => FaultScope {
+        PartitionShape::Halves => scope,
+        PartitionShape::MinorityMajority | PartitionShape::Bridge => FaultScope { min_hosts: 3, ..scope },
+        PartitionShape::MajoritiesRing => FaultScope {
             min_hosts: 4,
             targets: &[All],
             ..scope
         },
-        Grudge::CandidatesFromServers => FaultScope {
+        PartitionShape::CandidatesFromServers => FaultScope {
             targets: &[Leader, One, Role(HostRole::Candidate)],
             default_target: &Role(HostRole::Candidate),
             ..client_scope
         },
-        Grudge::LeaderFromServers => FaultScope {
+        PartitionShape::LeaderFromServers => FaultScope {
             targets: &[Leader],
             default_target: &Leader,
             ..client_scope
         },
-        Grudge::LeaderFromStorage => FaultScope {
+        PartitionShape::LeaderFromStorage => FaultScope {
             roles: &[HostRole::Member, HostRole::Candidate],
             counterpart: Some(HostRole::Storage),
             requirement: "a storage host and a member or candidate that writes to it",
@@ -233,20 +241,20 @@ fn scope(grudge: Grudge) -> FaultScope {
     }
 }
 
-fn cut(grudge: Grudge, names_side: bool, strike: &mut Strike) -> Cut {
-    let (targets, topology, rng) = (strike.targets.clone(), strike.topology, &mut *strike.rng);
+fn cut(partition_shape: PartitionShape, names_side: bool, arguments: &mut FaultArguments) -> Cut {
+    let (targets, topology, rng) = (arguments.targets.clone(), arguments.topology, &mut *arguments.rng);
     let peers = topology.peers();
     let others: Vec<Name> = peers.iter().copied().filter(|name| !targets.contains(name)).collect();
-    let order = grudges::order(&peers, &targets, rng);
+    let order = partition_shapes::order(&peers, &targets, rng);
     let n = peers.len();
-    match grudge {
-        Grudge::IsolateOne => grudges::sides(&targets, &others),
-        Grudge::Halves => grudges::split(&order, n / 2),
-        Grudge::MinorityMajority => {
+    match partition_shape {
+        PartitionShape::IsolateOne => partition_shapes::sides(&targets, &others),
+        PartitionShape::Halves => partition_shapes::split(&order, n / 2),
+        PartitionShape::MinorityMajority => {
             let least = if names_side { targets.len() } else { 1 };
-            grudges::split(&order, grudges::minority(n, rng).max(least))
+            partition_shapes::split(&order, partition_shapes::minority(n, rng).max(least))
         }
-        Grudge::Bridge => {
+        PartitionShape::Bridge => {
             // `order[0]` is the target of the fault. The target is the bridge between the two halves with a probability
             // of 50 %, unless the plan names its side.
             let bridge = if rng.random_bool(0.5) && !names_side {
@@ -254,19 +262,19 @@ fn cut(grudge: Grudge, names_side: bool, strike: &mut Strike) -> Cut {
             } else {
                 order[n - 1]
             };
-            grudges::bridge(&order, bridge)
+            partition_shapes::bridge(&order, bridge)
         }
-        Grudge::MajoritiesRing => grudges::majorities_ring(&order),
-        Grudge::OneWay => grudges::one_way(&targets, &others, rng.random_bool(0.5)),
-        Grudge::SingleLink => {
+        PartitionShape::MajoritiesRing => partition_shapes::majorities_ring(&order),
+        PartitionShape::OneWay => partition_shapes::one_way(&targets, &others, rng.random_bool(0.5)),
+        PartitionShape::SingleLink => {
             let one = *targets.choose(rng).expect("a fault has a target");
             let others: Vec<Name> = peers.into_iter().filter(|&name| name != one).collect();
             let other = *others.choose(rng).expect("a link has two ends");
-            grudges::single_link(one, other, rng.random_bool(0.5))
+            partition_shapes::single_link(one, other, rng.random_bool(0.5))
         }
-        Grudge::CandidatesFromServers | Grudge::LeaderFromServers => {
-            grudges::sides(&targets, &topology.with_role(HostRole::Server))
+        PartitionShape::CandidatesFromServers | PartitionShape::LeaderFromServers => {
+            partition_shapes::sides(&targets, &topology.with_role(HostRole::Server))
         }
-        Grudge::LeaderFromStorage => grudges::sides(&targets, &topology.with_role(HostRole::Storage)),
+        PartitionShape::LeaderFromStorage => partition_shapes::sides(&targets, &topology.with_role(HostRole::Storage)),
     }
 }

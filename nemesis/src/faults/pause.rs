@@ -2,29 +2,29 @@
 //!
 //! A paused leader keeps its state and its connections. When a paused leader continues, it may write although its
 //! lease has expired.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Strike};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::Action;
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 
 pub(super) struct Pause;
 
 impl Fault for Pause {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             allows_storage: true,
             ..FaultScope::of_hosts(FaultKind::Pause)
         }]
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let what = format!("pause {}", strike.process_names());
-        let hosts = || strike.targets.clone();
-        let process = strike.hit_process(FaultKind::Pause);
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let what = format!("pause {}", arguments.process_names());
+        let hosts = || arguments.targets.clone();
+        let process = arguments.hit_process(FaultKind::Pause);
         let (injection, healing) = match process {
-            Some(process) => strike.signal(process, ProcessSignal::Stop),
+            Some(process) => arguments.signal(process, ProcessSignal::Stop),
             None => (
                 Action::Pause { hosts: hosts() },
                 vec![Action::Resume { hosts: hosts() }],

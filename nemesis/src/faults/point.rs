@@ -1,9 +1,9 @@
 //! Implements faults at exact points. One system call of a tested process waits or fails.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform, Streams, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 use splitbrain_core::impairment::Impairment;
 use splitbrain_core::point::Point;
 use splitbrain_core::script::ScheduledFault;
@@ -13,7 +13,7 @@ use std::num::NonZeroU32;
 pub(super) struct AtPoint(Point);
 
 impl Fault for AtPoint {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope::of_hosts(FaultKind::Point)]
     }
 
@@ -39,9 +39,9 @@ impl Fault for AtPoint {
         script.point = Some(Box::new(self.0.clone()));
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let what = format!("point on {}: {}", strike.names(), self.0);
-        Some(impair(what, &strike, Impairment::Point(self.0.clone())))
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let what = format!("point on {}: {}", arguments.names(), self.0);
+        Some(impair(what, &arguments, Impairment::Point(self.0.clone())))
     }
 
     fn host_support(&self) -> HostSupport {

@@ -2,17 +2,17 @@
 //!
 //! A Raft leader transfers its leadership (Raft thesis, 3.10). A client releases its lock or its lease. If the host
 //! refuses the request, the fault has no effect. A client may campaign again immediately, or when the fault is healed.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Strike};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::action::Reconfiguration;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 use splitbrain_core::{Action, HostRole};
 
 pub(super) struct Resign;
 
 impl Fault for Resign {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             roles: &[HostRole::Member, HostRole::Candidate],
             min_hosts: 2,
@@ -20,17 +20,17 @@ impl Fault for Resign {
         }]
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let &host = strike.targets.first()?;
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let &host = arguments.targets.first()?;
         let step = |step| Action::Reconfigure { host, step };
         // A request to campaign would make a Raft member start an election.
-        let healing = match strike.topology.role(host) {
+        let healing = match arguments.topology.role(host) {
             Some(HostRole::Candidate) => Reconfiguration::Campaign,
             _ => Reconfiguration::Await,
         };
         Some(OpenEffect {
             kind: FaultKind::Resign,
-            what: format!("resign {}", strike.names()),
+            what: format!("resign {}", arguments.names()),
             targets: vec![host],
             injection: step(Reconfiguration::Resign),
             healing: vec![step(healing)],

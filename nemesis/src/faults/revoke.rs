@@ -2,23 +2,23 @@
 //!
 //! The action names the leader, but the runner passes it to the witnesses on the servers. Nothing needs healing, so the
 //! duration of the fault is only the time in which the run watches the leader.
-use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, InjectionSupport, Platform, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::FaultKind;
-use splitbrain_core::fault::Grudge;
+use splitbrain_core::fault::PartitionShape;
 use splitbrain_core::impairment::Impairment;
 
 pub(super) struct Revoke;
 
 impl Fault for Revoke {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope::of_leader(FaultKind::Connection)]
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let what = format!("revoke the lock of {}", strike.names());
-        Some(impair(what, &strike, Impairment::Revoke))
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let what = format!("revoke the lock of {}", arguments.names());
+        Some(impair(what, &arguments, Impairment::Revoke))
     }
 
     fn injection_support(&self, platform: Platform) -> InjectionSupport {

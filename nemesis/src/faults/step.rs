@@ -1,9 +1,9 @@
 //! Implements the faults of a step. Each target waits for the request, and the first one that sends it is disturbed.
-use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, InjectionSupport, Platform, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_analysis::steps::StepCatch;
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::impairment::Impairment;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::steps::{Disturbance, StepFault};
@@ -25,7 +25,7 @@ impl Fault for StepFault {
         Ok(())
     }
 
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             roles: &[HostRole::Candidate],
             default_target: &Target::Role(HostRole::Candidate),
@@ -33,15 +33,15 @@ impl Fault for StepFault {
         }]
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
         let verb = match self.disturbance {
             Disturbance::Crash => "kill the sender of",
             Disturbance::LateRequest => "hold",
             Disturbance::LateAnswer => "hold the answer to",
             Disturbance::NoAnswer => "lose the answer to",
         };
-        let what = format!("{verb} the next {} of {}", self.step, strike.names());
-        Some(impair(what, &strike, Impairment::Step(self.clone())))
+        let what = format!("{verb} the next {} of {}", self.step, arguments.names());
+        Some(impair(what, &arguments, Impairment::Step(self.clone())))
     }
 
     fn injection_support(&self, platform: Platform) -> InjectionSupport {

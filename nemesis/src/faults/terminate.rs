@@ -1,10 +1,10 @@
 //! Implements terminations. The tested processes of a host get SIGTERM. After a grace period, all remaining processes
 //! of the host are killed. The host starts again after the duration of the fault, but not before the kill.
-use super::{Fault, HostSupport, InjectionSupport, Platform, Strike};
+use super::{Fault, FaultArguments, HostSupport, InjectionSupport, Platform};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::{FaultKind, PartitionShape};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Action, HostRole, Nanos, UnsyncedWrites};
@@ -22,7 +22,7 @@ pub fn downtime(entry: &ScheduledFault) -> Nanos {
 }
 
 impl Fault for Terminate {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope {
             excluded: &[(HostRole::Storage, "the storage keeps its state only in memory")],
             ..FaultScope::of_hosts(FaultKind::Terminate)
@@ -38,13 +38,17 @@ impl Fault for Terminate {
         Ok(())
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let (grace, hosts) = (self.grace.unwrap_or(DEFAULT_GRACE), || strike.targets.clone());
-        if let Some(unit) = strike.topology.units.and(strike.hit_process(FaultKind::Terminate)) {
-            let (injection, healing) = strike.signal(unit, ProcessSignal::Terminate);
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+        let (grace, hosts) = (self.grace.unwrap_or(DEFAULT_GRACE), || arguments.targets.clone());
+        if let Some(unit) = arguments
+            .topology
+            .units
+            .and(arguments.hit_process(FaultKind::Terminate))
+        {
+            let (injection, healing) = arguments.signal(unit, ProcessSignal::Terminate);
             return Some(OpenEffect {
                 kind: FaultKind::Terminate,
-                what: format!("terminate {}", strike.process_names()),
+                what: format!("terminate {}", arguments.process_names()),
                 targets: hosts(),
                 injection,
                 healing,
@@ -57,7 +61,7 @@ impl Fault for Terminate {
         };
         Some(OpenEffect {
             kind: FaultKind::Terminate,
-            what: format!("terminate {} within {}", strike.names(), format_exact(grace)),
+            what: format!("terminate {} within {}", arguments.names(), format_exact(grace)),
             targets: hosts(),
             injection: Action::Terminate { hosts: hosts(), grace },
             healing: vec![kill, Action::Start { hosts: hosts() }],

@@ -1,10 +1,10 @@
 //! Implements the faults `late-write` and `lost-answer`. The target selects the write, because only its tap reads the
 //! requests.
-use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
+use super::{Fault, FaultArguments, InjectionSupport, Platform, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_analysis::caught_writes::Catch;
-use splitbrain_core::fault::Grudge;
+use splitbrain_core::fault::PartitionShape;
 use splitbrain_core::impairment::Impairment;
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{FaultKind, Nanos};
@@ -13,16 +13,16 @@ use splitbrain_core::{FaultKind, Nanos};
 const AWAITED_GAPS: u64 = 5;
 
 impl Fault for WriteFault {
-    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+    fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
         vec![FaultScope::of_leader(FaultKind::Connection)]
     }
 
-    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
         let what = match self {
-            WriteFault::Late => format!("hold a write of {}, and cut it off", strike.names()),
-            WriteFault::LostAnswer => format!("lose the answer to a write of {}", strike.names()),
+            WriteFault::Late => format!("hold a write of {}, and cut it off", arguments.names()),
+            WriteFault::LostAnswer => format!("lose the answer to a write of {}", arguments.names()),
         };
-        Some(impair(what, &strike, Impairment::Write(*self)))
+        Some(impair(what, &arguments, Impairment::Write(*self)))
     }
 
     fn injection_support(&self, platform: Platform) -> InjectionSupport {

@@ -218,7 +218,7 @@ fn all_clock_and_disk_faults_are_drawn() {
 }
 
 #[test]
-fn disk_faults_strike_only_hosts_that_keep_state() {
+fn disk_faults_hit_only_hosts_that_keep_state() {
     let mut struck = BTreeSet::new();
     for seed in 0..20 {
         let rig = Rig::run(&plan(&[FaultKind::Disk]), seed, &clients(3, 3), Behaviour::default());

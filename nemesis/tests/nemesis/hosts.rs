@@ -1,5 +1,5 @@
 //! Helpers for tests that create hosts and scripted faults.
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{HostRole, HostSpec, Name, Nanos};
 
@@ -31,7 +31,7 @@ pub fn clients(servers: usize, candidates: usize) -> Vec<HostSpec> {
 }
 
 /// Creates a fault that starts `at` seconds after the start of the faults phase and lasts two seconds.
-pub fn scripted(at: u64, fault: FaultKind, shape: Option<Grudge>, target: Option<Target>) -> ScheduledFault {
+pub fn scripted(at: u64, fault: FaultKind, shape: Option<PartitionShape>, target: Option<Target>) -> ScheduledFault {
     ScheduledFault {
         shape,
         target,

@@ -1,6 +1,6 @@
 //! Tests the error messages for invalid plans. A plan is also invalid if its faults are not possible on the hosts.
 use crate::hosts::{clients, members, name, scripted};
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Disk, Environment, HostRole, HostSpec, Nanos, Plan, Skew, TrafficShape, UnsyncedWrites};
 use splitbrain_nemesis::Nemesis;
@@ -9,7 +9,13 @@ fn error(plan: &Plan, hosts: &[HostSpec]) -> String {
     Nemesis::new(plan, 1, hosts).err().expect("the plan is invalid")
 }
 
-fn check_script(hosts: &[HostSpec], fault: FaultKind, shape: Option<Grudge>, target: Option<Target>, want: &str) {
+fn check_script(
+    hosts: &[HostSpec],
+    fault: FaultKind,
+    shape: Option<PartitionShape>,
+    target: Option<Target>,
+    want: &str,
+) {
     let mut plan = Plan::new("raft", Environment::Sim);
     plan.script = vec![scripted(5, fault, shape, target)];
     assert_eq!(error(&plan, hosts), format!("script fault 1: {want}"));
@@ -23,14 +29,14 @@ fn impossible_scripted_faults_are_refused() {
     check_script(
         &bare,
         Partition,
-        Some(Grudge::LeaderFromStorage),
+        Some(PartitionShape::LeaderFromStorage),
         None,
         "leader-from-storage needs a storage host and a member or candidate that writes to it",
     );
     check_script(
         &members(3),
         Partition,
-        Some(Grudge::CandidatesFromServers),
+        Some(PartitionShape::CandidatesFromServers),
         None,
         "candidates-from-servers needs servers and candidates on separate hosts; use isolate-one",
     );
@@ -51,7 +57,7 @@ fn impossible_scripted_faults_are_refused() {
     check_script(
         &members(3),
         Partition,
-        Some(Grudge::Halves),
+        Some(PartitionShape::Halves),
         storage.clone(),
         "halves of storage: not possible on a host with the role storage",
     );
@@ -72,14 +78,14 @@ fn impossible_scripted_faults_are_refused() {
     check_script(
         &members(3),
         Partition,
-        Some(Grudge::MajoritiesRing),
+        Some(PartitionShape::MajoritiesRing),
         None,
         "majorities-ring needs 4 hosts besides the storage, found 3",
     );
     check_script(
         &clients(3, 2),
         Partition,
-        Some(Grudge::LeaderFromServers),
+        Some(PartitionShape::LeaderFromServers),
         Some(Target::Host(name("s1"))),
         "leader-from-servers of s1: not possible on a host with the role server",
     );
@@ -114,7 +120,7 @@ fn impossible_scripted_faults_are_refused() {
     check_script(
         &members(3),
         Kill,
-        Some(Grudge::Halves),
+        Some(PartitionShape::Halves),
         None,
         "shape is not a key of a kill, only of a partition",
     );
@@ -140,7 +146,7 @@ fn scripted_faults_after_the_end_or_with_foreign_keys_are_refused() {
 fn impossible_random_faults_are_refused() {
     let mut plan = Plan::new("raft", Environment::Sim);
     plan.faults.kinds = vec![FaultKind::Partition, FaultKind::Kill];
-    plan.faults.shapes = vec![Grudge::IsolateOne, Grudge::LeaderFromServers];
+    plan.faults.shapes = vec![PartitionShape::IsolateOne, PartitionShape::LeaderFromServers];
     assert!(error(&plan, &members(3)).starts_with("leader-from-servers needs servers and candidates"));
     plan.faults.shapes.clear();
     plan.faults.targets = vec![Target::Leader, Target::Host(name("n9"))];
@@ -181,7 +187,7 @@ fn duplicate_kinds_and_shapes_without_partitions_are_refused() {
     plan.faults.kinds = vec![FaultKind::Kill, FaultKind::Pause, FaultKind::Kill];
     assert_eq!(error(&plan, &members(3)), "faults.kinds contains kill twice");
     plan.faults.kinds = vec![FaultKind::Kill];
-    plan.faults.shapes = vec![Grudge::Halves];
+    plan.faults.shapes = vec![PartitionShape::Halves];
     let want = "faults.shapes needs partition in faults.kinds";
     assert_eq!(error(&plan, &members(3)), want);
     plan.faults.kinds.push(FaultKind::Partition);
@@ -376,10 +382,10 @@ fn named_hosts_that_a_shape_cannot_honour_are_refused() {
         error(&plan, &members(5))
     };
     for shape in [
-        Grudge::SingleLink,
-        Grudge::Halves,
-        Grudge::MinorityMajority,
-        Grudge::Bridge,
+        PartitionShape::SingleLink,
+        PartitionShape::Halves,
+        PartitionShape::MinorityMajority,
+        PartitionShape::Bridge,
     ] {
         let mut entry = scripted(5, FaultKind::Partition, Some(shape), None);
         entry.hosts = ["n1", "n2", "n3"].map(name).to_vec();

@@ -3,13 +3,18 @@ use crate::hosts::{clients, host, members, name, scripted};
 use crate::rig::{Behaviour, Rig, plan};
 use proptest::prelude::*;
 use splitbrain_core::event::Kind;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, PartitionShape, Target};
 use splitbrain_core::{Action, Body, HostRole, HostSpec, Link, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Runs the nemesis with one scripted fault at 5 s. Returns the description of the fault and the action that injects
 /// it.
-fn inject(hosts: &[HostSpec], fault: FaultKind, shape: Option<Grudge>, target: Option<Target>) -> (String, Action) {
+fn inject(
+    hosts: &[HostSpec],
+    fault: FaultKind,
+    shape: Option<PartitionShape>,
+    target: Option<Target>,
+) -> (String, Action) {
     let mut plan = plan(&[]);
     plan.script = vec![scripted(5, fault, shape, target)];
     let rig = Rig::run(&plan, 1, hosts, Behaviour::default());
@@ -32,7 +37,7 @@ fn links(words: &str) -> BTreeSet<Link> {
     words.split(' ').map(link).collect()
 }
 
-fn check_cut(hosts: &[HostSpec], shape: Grudge, target: Option<Target>, what: &str, cut: &str) {
+fn check_cut(hosts: &[HostSpec], shape: PartitionShape, target: Option<Target>, what: &str, cut: &str) {
     let (said, action) = inject(hosts, FaultKind::Partition, Some(shape), target);
     let Action::Block { links: blocked } = action else {
         panic!("{action:?}");
@@ -46,7 +51,7 @@ fn an_isolated_leader_still_reaches_the_storage() {
     // In these tests, n1 is the leader.
     check_cut(
         &members(3),
-        Grudge::IsolateOne,
+        PartitionShape::IsolateOne,
         Some(Target::Leader),
         "isolate-one: n1 | n2 n3",
         "n1>n2 n1>n3 n2>n1 n3>n1",
@@ -58,21 +63,21 @@ fn shapes_with_roles_block_the_named_links() {
     let c = clients(2, 2);
     check_cut(
         &members(3),
-        Grudge::LeaderFromStorage,
+        PartitionShape::LeaderFromStorage,
         None,
         "leader-from-storage: n1 | storage",
         "n1>storage storage>n1",
     );
     check_cut(
         &c,
-        Grudge::LeaderFromServers,
+        PartitionShape::LeaderFromServers,
         None,
         "leader-from-servers: c1 | s1 s2",
         "c1>s1 c1>s2 s1>c1 s2>c1",
     );
     check_cut(
         &c,
-        Grudge::CandidatesFromServers,
+        PartitionShape::CandidatesFromServers,
         None,
         "candidates-from-servers: c1 c2 | s1 s2",
         "c1>s1 c1>s2 c2>s1 c2>s2 s1>c1 s1>c2 s2>c1 s2>c2",
@@ -80,7 +85,7 @@ fn shapes_with_roles_block_the_named_links() {
     let c2 = Some(Target::Host(name("c2")));
     check_cut(
         &c,
-        Grudge::IsolateOne,
+        PartitionShape::IsolateOne,
         c2,
         "isolate-one: c2 | c1 s1 s2",
         "c2>c1 c2>s1 c2>s2 c1>c2 s1>c2 s2>c2",
@@ -88,7 +93,7 @@ fn shapes_with_roles_block_the_named_links() {
     let storage = Some(Target::Role(HostRole::Storage));
     check_cut(
         &members(2),
-        Grudge::IsolateOne,
+        PartitionShape::IsolateOne,
         storage,
         "isolate-one: storage | n1 n2",
         "storage>n1 storage>n2 n1>storage n2>storage",

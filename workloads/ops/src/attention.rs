@@ -67,7 +67,7 @@ impl Attention {
             heartbeat: plan.heartbeat().filter(|_| !plan.deploy.has_clients())?,
             short: OBSERVATION_GAP * u64::from(plan.polling_factor().min(MAX_FACTOR)),
             timeout: plan.deploy.failure_timeout?,
-            drives_sampling: plan.calm_sampling().is_some(),
+            drives_sampling: plan.quiet_sampling().is_some(),
             hosts: hosts.map(|host| (host.name, Host::default())).collect(),
             holders: Holders::new(plan),
             contested: BTreeMap::new(),

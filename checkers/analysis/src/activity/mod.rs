@@ -1,6 +1,6 @@
 //! The timeline of what the replicas did: their work and their jobs, each with its normal [`Rhythm`].
 //!
-//! Log lines, accepted writes and rows all feed it. The checkers, the lookout and the report read it, and derive no
+//! Log lines, accepted writes and rows all feed it. The checkers, the phase extender and the report read it, and derive no
 //! time of work on their own. With the reigns (`Beliefs`) and the [grants](crate::grants), it says when each replica
 //! led, held a lock and worked.
 //!

@@ -21,7 +21,7 @@ pub struct Rhythm {
     pub last: Option<(Position, Name)>,
     /// The gap that the plan states. A short run can show less than one.
     pub(super) stated: Nanos,
-    /// The gaps, in classes of about equal lengths. A run can have millions, and the lookout asks after each event.
+    /// The gaps, in classes of about equal lengths. A run can have millions, and the phase extender asks after each event.
     classes: BTreeMap<u64, Class>,
     /// The beats before the first fault: their number, the first and the last time, and the longest gap.
     first_beats: u64,
@@ -37,7 +37,7 @@ pub struct Rhythm {
 struct Class {
     gaps: u64,
     time: Nanos,
-    calm_time: Nanos,
+    fault_free_time: Nanos,
 }
 
 impl Rhythm {
@@ -54,17 +54,17 @@ impl Rhythm {
             self.first_beats += 1;
         }
         let Some(last) = last else { return };
-        let (gap, calm) = (at.time - last, at.time.min(first_fault) - last);
+        let (gap, fault_free) = (at.time - last, at.time.min(first_fault) - last);
         let class = self.class(gap);
         (class.gaps, class.time) = (class.gaps + 1, class.time + gap);
         self.ended_faults += faults[self.ended_faults..].iter().take_while(|it| it.to < last).count();
         // The gap in which the first fault begins is normal only if a burst had ended before.
-        if calm == gap || calm > MIN_SILENCE.max(self.first_longest * 2) {
-            self.class(gap).calm_time += calm;
+        if fault_free == gap || fault_free > MIN_SILENCE.max(self.first_longest * 2) {
+            self.class(gap).fault_free_time += fault_free;
         } else if faults.get(self.ended_faults).is_none_or(|fault| at.time < fault.from) {
             let shorter = gap.min(self.later_longest);
             self.later_longest = gap.max(self.later_longest);
-            self.class(shorter).calm_time += shorter;
+            self.class(shorter).fault_free_time += shorter;
         }
     }
 
@@ -86,7 +86,7 @@ impl Rhythm {
 
     /// Returns the usual gap, or `None` before the second beat.
     pub fn usual_gap(&self) -> Option<Nanos> {
-        let measured = (self.median(|class| class.calm_time.0)).max(self.median(|class| class.gaps));
+        let measured = (self.median(|class| class.fault_free_time.0)).max(self.median(|class| class.gaps));
         measured.map(|gap| gap.max(self.stated))
     }
 

@@ -73,7 +73,7 @@ pub struct ClientLog {
     routes: BTreeSet<(Name, Option<Name>)>,
     contents: BTreeMap<(Name, u32), Contents>,
     /// First and last acknowledgement of each server between the setup and the first fault.
-    calm_writes: BTreeMap<Name, (Nanos, Nanos)>,
+    fault_free_writes: BTreeMap<Name, (Nanos, Nanos)>,
     has_seen_fault: bool,
 }
 
@@ -133,7 +133,7 @@ impl ClientLog {
         let process = self.processes.entry(host).or_default();
         process.clock.synchronize(batch, event.time);
         let bounds = |begin, end| (process.clock.earliest(begin), process.clock.latest(end).min(event.time));
-        let calm_from = self.judged_from.filter(|_| !self.has_seen_fault);
+        let fault_free_from = self.judged_from.filter(|_| !self.has_seen_fault);
         for group in &batch.groups {
             let (source, server) = (self.sources.len() as u32, group.server);
             let writer = self.writers.entry(group.client).or_default();
@@ -153,10 +153,10 @@ impl ClientLog {
                 if operation.kind.is_write() {
                     writer.writes.push(self.operations.len() as u32);
                 }
-                let is_calm = calm_from.is_some_and(|from| operation.begin > from);
-                if let Some(server) = server.filter(|_| is_calm && operation.is_acknowledged()) {
+                let is_fault_free = fault_free_from.is_some_and(|from| operation.begin > from);
+                if let Some(server) = server.filter(|_| is_fault_free && operation.is_acknowledged()) {
                     let span = self
-                        .calm_writes
+                        .fault_free_writes
                         .entry(server)
                         .or_insert((operation.end, operation.begin));
                     span.1 = span.1.max(operation.begin);
@@ -283,10 +283,15 @@ impl ClientLog {
     /// Returns the servers that accept writes side by side without a fault, or no server if at most one does.
     pub fn equal_members(&self) -> BTreeSet<Name> {
         let coexists = |(server, own): &(&Name, &(Nanos, Nanos))| {
-            let mut others = self.calm_writes.iter().filter(|(other, _)| other != server);
+            let mut others = self.fault_free_writes.iter().filter(|(other, _)| other != server);
             others.any(|(_, other)| own.1.min(other.1) - own.0.max(other.0) >= MIN_COEXISTENCE)
         };
-        let mut members = BTreeSet::from_iter(self.calm_writes.iter().filter(coexists).map(|(server, _)| *server));
+        let mut members = BTreeSet::from_iter(
+            self.fault_free_writes
+                .iter()
+                .filter(coexists)
+                .map(|(server, _)| *server),
+        );
         let at_end = BTreeSet::from_iter(
             self.contents()
                 .filter(|read| read.is_writable)

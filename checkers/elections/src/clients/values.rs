@@ -27,10 +27,10 @@ pub(super) const REPLICAS: CheckerInfo = CheckerInfo {
 };
 
 /// Server and event of the first read of each value.
-type Sightings = BTreeMap<u64, (Option<Name>, Position)>;
+type Observations = BTreeMap<u64, (Option<Name>, Position)>;
 
 /// Returns the values that nobody wrote, and those whose write was rejected.
-fn unexplained_values(log: &ClientLog) -> [Sightings; 2] {
+fn unexplained_values(log: &ClientLog) -> [Observations; 2] {
     let is_judged = |begin| log.judged_from.is_some_and(|from| begin > from);
     let gets = log
         .operations
@@ -48,21 +48,21 @@ fn unexplained_values(log: &ClientLog) -> [Sightings; 2] {
         read.values()
             .map(|value| (OperationKind::Add, value, read.server, read.event))
     });
-    let [mut foreign, mut rejected] = [Sightings::new(), Sightings::new()];
+    let [mut foreign, mut rejected] = [Observations::new(), Observations::new()];
     for (kind, value, server, event) in of_register.chain(of_set) {
-        let sightings = match log.origin(value) {
+        let observations = match log.origin(value) {
             Origin::Unreported(_) => continue,
             Origin::Reported(write) if write.kind == kind && write.outcome != Kind::Fail => continue,
             Origin::Reported(write) if write.kind == kind => &mut rejected,
             Origin::Reported(_) | Origin::Nobody => &mut foreign,
         };
-        sightings.entry(value).or_insert((server, event));
+        observations.entry(value).or_insert((server, event));
     }
     [foreign, rejected]
 }
 
-fn describe(state: &State, sightings: &Sightings, what: &str) -> Option<Anomaly> {
-    let (value, (server, event)) = sightings.first_key_value()?;
+fn describe(state: &State, observations: &Observations, what: &str) -> Option<Anomaly> {
+    let (value, (server, event)) = observations.first_key_value()?;
     let name = server.map_or("The database".into(), |server| server.to_string());
     let (mut story, mut evidence) = (
         vec![format!("{name} returned {value} (#{}).", event.index)],
@@ -80,7 +80,7 @@ fn describe(state: &State, sightings: &Sightings, what: &str) -> Option<Anomaly>
     }
     let title = format!(
         "reads returned {} {what}",
-        count(sightings.len() as u64, "value", "values")
+        count(observations.len() as u64, "value", "values")
     );
     Some(fact(GUARANTEE, title, story, &evidence, server.as_slice()).judge(state))
 }

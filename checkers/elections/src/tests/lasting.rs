@@ -1,18 +1,18 @@
-//! Tests of anomalies that need time to show: the lookout, idle locks, work that stops, and the bound of the lease.
+//! Tests of anomalies that need time to show: the phase extender, idle locks, work that stops, and the bound of the lease.
 use super::jobs::pool;
 use super::keys::{answers, check, deployed, keyed, run, unkeyed};
 use super::observed::working;
 use super::*;
 use splitbrain_core::Header;
 
-/// Returns whether the lookout prolongs the phase at the time `now`, after the events of `text` up to then.
+/// Returns whether the phase extender prolongs the phase at the time `now`, after the events of `text` up to then.
 fn prolongs(header: &Header, text: &str, now: u64) -> bool {
-    let (mut lookout, now) = (crate::lookout(header).unwrap(), Nanos::millis(now));
+    let (mut phase_extender, now) = (crate::phase_extender(header).unwrap(), Nanos::millis(now));
     let events = history(text).into_iter();
     events
         .filter(|event| event.time <= now)
-        .for_each(|event| lookout.notify(&event));
-    lookout.prolongs_phase(now)
+        .for_each(|event| phase_extender.notify(&event));
+    phase_extender.prolongs_phase(now)
 }
 
 fn with_bound(mut header: Header, guarantee: Guarantee, seconds: u64) -> Header {
@@ -78,9 +78,9 @@ fn the_faults_wait_for_the_third_job_unless_it_is_too_rare() {
 
 #[test]
 fn nothing_delays_the_faults_of_a_survey() {
-    let has_lookout = |header: Header| crate::lookout(&header).is_some();
-    assert!(has_lookout(unkeyed("")));
-    assert!(!has_lookout(deployed(r#"{"survey":true}"#, "")));
+    let has_phase_extender = |header: Header| crate::phase_extender(&header).is_some();
+    assert!(has_phase_extender(unkeyed("")));
+    assert!(!has_phase_extender(deployed(r#"{"survey":true}"#, "")));
 }
 
 #[test]

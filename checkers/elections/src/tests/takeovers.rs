@@ -36,12 +36,12 @@ fn is_missed(header: &Header, text: &str) -> bool {
 }
 
 fn is_held(header: &Header, text: &str, now: u64) -> bool {
-    let (mut lookout, now) = (crate::lookout(header).unwrap(), Nanos::millis(now));
+    let (mut phase_extender, now) = (crate::phase_extender(header).unwrap(), Nanos::millis(now));
     history(text)
         .iter()
         .filter(|it| it.time <= now)
-        .for_each(|it| lookout.notify(it));
-    lookout.held_hosts(now) == [name("n1")]
+        .for_each(|it| phase_extender.notify(it));
+    phase_extender.held_hosts(now) == [name("n1")]
 }
 
 #[test]
@@ -128,13 +128,13 @@ fn nobody_must_take_over_without_a_majority_or_from_a_standby() {
 
 #[test]
 fn a_stall_starts_the_bound_again() {
-    let mut lookout = crate::lookout(&awaiting(header())).unwrap();
+    let mut phase_extender = crate::phase_extender(&awaiting(header())).unwrap();
     let mut events = history("50 n1 elected 1/1; 60 phase faults; 1001..1002 fault 1 pause n1; 3000 phase heal");
     events.last_mut().unwrap().body = Body::Stalled {
         duration: Nanos::secs(1),
     };
-    events.iter().for_each(|event| lookout.notify(event));
-    assert_eq!(lookout.held_hosts(Nanos::secs(3)), [name("n1")]);
+    events.iter().for_each(|event| phase_extender.notify(event));
+    assert_eq!(phase_extender.held_hosts(Nanos::secs(3)), [name("n1")]);
 }
 
 #[test]
@@ -194,11 +194,11 @@ fn only_a_clean_takeover_ends_a_fault_early() {
         (1, &format!("{clean}; 1110 n1 elected 0/2; 1120 n1 deposed 2"), false),
     ] {
         let start = format!("50 n1 elected 0/1; 60 phase faults; 61 episode {episode}; 1001..1002 fault 1 pause n1");
-        let mut lookout = crate::lookout(&header).unwrap();
+        let mut phase_extender = crate::phase_extender(&header).unwrap();
         history(&format!("{start}; {events}"))
             .iter()
-            .for_each(|it| lookout.notify(it));
-        let ends = [1220, 60_000, 60_001].map(|now| lookout.ends_faults(Nanos::millis(now)));
+            .for_each(|it| phase_extender.notify(it));
+        let ends = [1220, 60_000, 60_001].map(|now| phase_extender.ends_faults(Nanos::millis(now)));
         assert_eq!(ends, [false, is_early, false], "{events}");
     }
 }

@@ -205,14 +205,14 @@ impl ImpairedHost {
         let rng = rng_for_label(injection.seed, &format!("fault {fault} on {host}"));
         let mut peers = injection.addresses.clone();
         peers.remove(&host);
-        if let Some(trap) = injection.impairment.trap() {
+        if let Some(interception) = injection.impairment.interception() {
             let tap = self
                 .tap
                 .as_ref()
                 .ok_or("no tap reads the requests of this host")?
                 .handle();
             self.active.insert(fault, Active::Flows);
-            return self.with_flows(|flows| flows.catch_request(fault, trap, &peers, tap, bypass));
+            return self.with_flows(|flows| flows.catch_request(fault, interception, &peers, tap, bypass));
         }
         if injection.impairment.is_of_network() {
             self.active.insert(fault, Active::Flows);

@@ -17,7 +17,7 @@ use crate::network::tap::TapHandle;
 use rand::seq::IndexedRandom;
 use splitbrain_core::impairment::{ConnectionFault, ConnectionMode, DnsFailure, FailingRequests, WhichConnection};
 use splitbrain_core::seed::Rng;
-use splitbrain_core::steps::{Prey, Trap};
+use splitbrain_core::steps::{RequestInterception, RequestSelector};
 use splitbrain_core::{Name, Proof};
 use std::collections::BTreeMap;
 use std::io;
@@ -222,18 +222,18 @@ impl FlowFaults {
     pub fn catch_request(
         &mut self,
         fault: u32,
-        trap: Trap,
+        interception: RequestInterception,
         peers: &BTreeMap<Name, IpAddr>,
         tap: TapHandle,
         bypass: bool,
     ) -> io::Result<String> {
         let peers = Vec::from_iter(peers.values().chain(self.further_addresses.keys()).copied());
-        let what = if matches!(trap.prey, Prey::Step(_)) {
+        let what = if matches!(interception.selector, RequestSelector::Step(_)) {
             "request"
         } else {
             "write"
         };
-        let (gate, mut rules) = (Gate::start(fault, trap, peers.clone(), tap)?, Vec::new());
+        let (gate, mut rules) = (Gate::start(fault, interception, peers.clone(), tap)?, Vec::new());
         // The rules for answers come first, so that no caught request precedes them.
         for direction in [Direction::In, Direction::Out] {
             for rule in peers.iter().map(|ip| Rule::new(direction).peer(*ip)) {

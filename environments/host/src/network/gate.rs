@@ -23,7 +23,7 @@ use crate::network::sockets::{self, TcpSocket};
 use crate::network::tap::{Segment, TapHandle};
 use nix::poll::{PollFd, PollFlags, poll};
 use splitbrain_core::Proof;
-use splitbrain_core::steps::{Disturbance, Prey, Trap};
+use splitbrain_core::steps::{Disturbance, RequestInterception, RequestSelector};
 use splitbrain_core::writes::WriteFault;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -61,7 +61,7 @@ enum Stage {
 
 struct Keeper {
     fault: u32,
-    trap: Trap,
+    interception: RequestInterception,
     peers: Vec<IpAddr>,
     tap: TapHandle,
     queue: NetfilterQueue,
@@ -73,13 +73,18 @@ struct Keeper {
 
 impl Gate {
     /// Opens a queue in the network namespace of the calling thread.
-    pub fn start(fault: u32, trap: Trap, peers: Vec<IpAddr>, tap: TapHandle) -> io::Result<Gate> {
+    pub fn start(
+        fault: u32,
+        interception: RequestInterception,
+        peers: Vec<IpAddr>,
+        tap: TapHandle,
+    ) -> io::Result<Gate> {
         let queue = NetfilterQueue::open()?;
         let (queue_number, readiness) = (queue.queue_number(), queue.as_fd().try_clone_to_owned()?);
-        tap.set_losing((trap == WriteFault::LostAnswer.into()).then_some(fault));
+        tap.set_losing((interception == WriteFault::LostAnswer.into()).then_some(fault));
         let keeper = Arc::new(Mutex::new(Keeper {
             fault,
-            trap,
+            interception,
             peers,
             tap,
             queue,
@@ -116,7 +121,7 @@ impl Gate {
     /// Says what the gate has caught.
     pub fn verify(&self) -> io::Result<String> {
         let keeper = self.keeper()?;
-        let is_of_step = matches!(keeper.trap.prey, Prey::Step(_));
+        let is_of_step = matches!(keeper.interception.selector, RequestSelector::Step(_));
         let what = if is_of_step { "request" } else { "write" };
         Ok(match keeper.stage {
             Stage::Armed if keeper.tap.caught(keeper.fault).is_accepted => {
@@ -138,7 +143,9 @@ impl Gate {
         match keeper.stage {
             Stage::HoldsRequest(ends) => keeper.deliver(ends)?,
             // The write has the mark of this fault, so its answer must not arrive.
-            Stage::AwaitsAnswer(ends) if keeper.trap.prey == Prey::JobWrite => keeper.lose_answer(ends)?,
+            Stage::AwaitsAnswer(ends) if keeper.interception.selector == RequestSelector::JobWrite => {
+                keeper.lose_answer(ends)?
+            }
             _ => {}
         }
         keeper.enter(Stage::Open, &PacketVerdict::Accept)?;
@@ -159,7 +166,7 @@ impl Keeper {
         if let Stage::AwaitsAnswer(ends) = self.stage {
             let caught = self.tap.caught(self.fault);
             if caught.is_accepted {
-                match self.trap.disturbance {
+                match self.interception.disturbance {
                     Disturbance::LateAnswer => self.stage = Stage::HoldsAnswer(ends),
                     _ => self.lose_answer(ends)?,
                 }
@@ -172,12 +179,12 @@ impl Keeper {
     }
 
     fn spring(&mut self, ends: Ends) -> io::Result<()> {
-        self.stage = match self.trap.disturbance {
+        self.stage = match self.interception.disturbance {
             Disturbance::LateRequest => Stage::HoldsRequest(ends),
             Disturbance::LateAnswer | Disturbance::NoAnswer => Stage::AwaitsAnswer(ends),
             Disturbance::Crash => close(ends).map(|()| Stage::AwaitsCrash(ends))?,
         };
-        if !self.trap.disturbance.is_of_answer() {
+        if !self.interception.disturbance.is_of_answer() {
             self.tap.announce(self.fault);
         }
         Ok(())
@@ -190,7 +197,7 @@ impl Keeper {
         let opens = segment.is_some_and(|it| it.is_first());
         if let Some(segment) = segment.filter(|it| has_data && self.peers.contains(&it.to.ip())) {
             // The tap also gets the packets that are dropped. It would otherwise date their writes after the fault.
-            let wanted = (self.stage == Stage::Armed).then_some((self.fault, &self.trap));
+            let wanted = (self.stage == Stage::Armed).then_some((self.fault, &self.interception));
             if self.tap.offer(packet, wanted) {
                 self.spring((segment.from, segment.to))?;
             }
@@ -205,7 +212,9 @@ impl Keeper {
             }
             Stage::DeliversRequest(ends) if is_of_client(ends) && closes => None,
             Stage::DeliversRequest(ends) if is_of_client(ends) || is_of_server(ends) => Some(PacketVerdict::Accept),
-            Stage::HoldsRequest(_) | Stage::DeliversRequest(_) if self.trap.isolates => Some(PacketVerdict::Drop),
+            Stage::HoldsRequest(_) | Stage::DeliversRequest(_) if self.interception.isolates => {
+                Some(PacketVerdict::Drop)
+            }
             Stage::AwaitsAnswer(ends) | Stage::HoldsAnswer(ends) if is_of_server(ends) && (has_data || closes) => None,
             Stage::AwaitsCrash(ends) if opens || (is_of_client(ends) && has_data) => Some(PacketVerdict::Drop),
             _ => Some(PacketVerdict::Accept),
@@ -232,7 +241,7 @@ impl Keeper {
         }
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         // The outcome of a step in a transaction comes only with the commit.
-        let awaits_answer = self.trap.isolates || !self.held.is_empty();
+        let awaits_answer = self.interception.isolates || !self.held.is_empty();
         while awaits_answer && self.tap.caught(self.fault).open > 0 && Instant::now() < deadline {
             let _ = poll(&mut [PollFd::new(self.queue.as_fd(), PollFlags::POLLIN)], POLL_MILLIS);
             self.work()?;

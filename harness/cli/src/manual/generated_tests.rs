@@ -3,7 +3,7 @@
 use crate::args::{Args, ListTopic};
 use crate::list::{self, systems};
 use clap::{Arg, Command, CommandFactory};
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_experiment::Scenarios;
 use splitbrain_experiment::corpus::{Corpus, Entry, EntryKind, Version};
 use splitbrain_frame::System;
@@ -103,7 +103,7 @@ fn faults() -> String {
         "## Kinds\n\n{}Shapes of partitions (`--shapes`): {}.\n\nTargets (`--targets`): {}.\n\n\
          ## Faults by environment\n\n{}",
         listed("fault", ListTopic::Faults),
-        code_list(Grudge::ALL.map(Grudge::name)),
+        code_list(PartitionShape::ALL.map(PartitionShape::name)),
         code_list(Target::TEXT_FORMS.split(", ")),
         table(&head, rows)
     )

@@ -298,7 +298,7 @@ fn format_rows(card: &Scorecard) -> String {
     let cells = cells.map(|cells| Vec::from_iter(columns.iter().map(|(column, _)| cells[*column].1.clone())));
     let mut notable = Vec::from_iter(card.rows.iter().filter(|it| it.seen() > RowResult::Unknown));
     notable.retain(|row| !row.summary.is_empty());
-    notable.sort_by_key(|row| (row.fails, row.is_calm, row.result));
+    notable.sort_by_key(|row| (row.fails, row.is_fault_free, row.result));
     let details = String::from_iter(notable.into_iter().map(|row| format!("\n{}", format_row(row))));
     let grids = card
         .steps
@@ -312,7 +312,7 @@ fn format_rows(card: &Scorecard) -> String {
 
 /// Says why rows have no result. A scenario that does not apply needs no action, unless none has run.
 fn format_undecided(card: &Scorecard, failure: Option<&str>, is_verbose: bool) -> String {
-    let lists_all = is_verbose || card.rows.iter().all(|row| row.is_calm || row.runs == 0);
+    let lists_all = is_verbose || card.rows.iter().all(|row| row.is_fault_free || row.runs == 0);
     let mut reasons = BTreeMap::<_, Vec<&Row>>::new();
     for row in &card.rows {
         if row.seen() == RowResult::Unknown || (row.result == RowResult::NotRun && lists_all) {

@@ -1,13 +1,12 @@
 //! Tests of the library in the simulator. `harness/examples/ballot` tests a protocol of another crate.
-use splitbrain_runner::RunOutcome;
-use splitbrain_experiment::Baseline;
 use crate::common::{Bench, PROGRAM};
 use splitbrain::{
-    Body, Checker, Environment, ErrorKind, Event, FailOn, FaultKind, Guarantee, Harness, Header,
-    MatrixOptions, Nanos, Plan, Progress, ProtocolDefinition, SearchOptions, ShrinkOptions, Validity,
-    Verdict, parse_run_flags, violation,
+    Body, Checker, Environment, ErrorKind, Event, FailOn, FaultKind, Guarantee, Harness, Header, MatrixOptions, Nanos,
+    Plan, Progress, ProtocolDefinition, SearchOptions, ShrinkOptions, Validity, Verdict, parse_run_flags, violation,
 };
+use splitbrain_experiment::Baseline;
 use splitbrain_protocols::highest_id::DEFINITION;
+use splitbrain_runner::RunOutcome;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -194,14 +194,14 @@ fn messages_are_drawn_only_for_a_run_that_can_be_repeated() {
             .exits(0);
         std::fs::read_to_string(bench.latest("raft").join("messages.html")).unwrap()
     };
-    let (failover, calm) = (page("1-3"), page("8-9"));
+    let (failover, fault_free) = (page("1-3"), page("8-9"));
     for part in [
         "term 2 RequestVote",
         "term 2 VoteReply granted",
         "elected: epoch 2",
         "class=\"cross\"",
     ] {
-        assert!(failover.contains(part) && !calm.contains(part), "{part}");
+        assert!(failover.contains(part) && !fault_free.contains(part), "{part}");
     }
     bench.run("report store/raft/latest --messages 3-1").exits(2);
     let history = splitbrain_runner::run_store::open_decompressed(&bench.latest("raft").join("history.jsonl.zst"));

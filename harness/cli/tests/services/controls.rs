@@ -3,7 +3,7 @@ use crate::common::{Bench, verdict};
 use std::os::unix::fs::PermissionsExt;
 
 const CARELESS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/services/controls/careless");
-const CALM: &str = "time-limit = '10s'\nfaults.kinds = []";
+const FAULT_FREE: &str = "time-limit = '10s'\nfaults.kinds = []";
 const ISOLATION: &str = "time-limit = '9s'
 script = [{ at = '1s', lasting = '6s', fault = 'partition', shape = 'isolate-one', target = 'leader' }]";
 
@@ -23,7 +23,7 @@ fn assert_reports(bench: &Bench, plan: &str, flags: &str, checkers: &[&str]) {
 #[ignore = "nightly: slow"]
 fn a_careless_candidate_is_reported() {
     let plan = format!(
-        "candidates = 2\n{CALM}\noptions.recovery = '5s'\ndeploy.promises.epochs-in-real-time = 'always'
+        "candidates = 2\n{FAULT_FREE}\noptions.recovery = '5s'\ndeploy.promises.epochs-in-real-time = 'always'
         deploy.candidate = {{ command = 'python3 main.py', files = ['{CARELESS}/main.py'] }}"
     );
     let check = |flags, checkers| assert_reports(&Bench::new(), &plan, flags, checkers);
@@ -38,7 +38,7 @@ fn a_careless_candidate_is_reported() {
 #[ignore = "nightly: slow"]
 fn a_register_that_accepts_each_cas_is_reported() {
     let flags = format!("--client-dir {CARELESS} --system careless -o candidate-bin={CARELESS}/main.py");
-    let plan = format!("workload = 'register'\n{CALM}");
+    let plan = format!("workload = 'register'\n{FAULT_FREE}");
     assert_reports(&Bench::new(), &plan, &flags, &["linearizable-writes"]);
 }
 
@@ -46,7 +46,7 @@ fn a_register_that_accepts_each_cas_is_reported() {
 #[ignore = "nightly: slow"]
 fn planted_bugs_are_reported() {
     for (plan, flags, checker) in [
-        (CALM, "--system bully --mutant lowest-wins", "highest-leads"),
+        (FAULT_FREE, "--system bully --mutant lowest-wins", "highest-leads"),
         (ISOLATION, "--system bully --stonith lying", "stonith"),
         (ISOLATION, "--system raft --mutant minority-commit", "applied-agreement"),
     ] {
@@ -81,7 +81,7 @@ fn a_long_outage_is_reported() {
 #[ignore = "nightly: slow"]
 fn a_rejected_write_that_takes_effect_is_reported() {
     let plan = format!(
-        "nodes = 1\nworkload = 'register'\n{CALM}\ndeploy.server.command = 'sleep 600'\n[deploy.workload]
+        "nodes = 1\nworkload = 'register'\n{FAULT_FREE}\ndeploy.server.command = 'sleep 600'\n[deploy.workload]
         set = 'echo {{value}} >new; mv new value; [ $(({{value}} % 3)) != 0 ] || echo no'
         rejected = 'no'\nget = 'cat value'"
     );

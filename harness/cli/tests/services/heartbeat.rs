@@ -4,7 +4,7 @@ use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Body, Kind, UnsolicitedEvent};
 use std::fs;
 
-/// c1 always leads. After a calm time, c2 works for a tenth of the timeout. With `$CLAIMS`, it also says that it leads.
+/// c1 always leads. After a fault-free time, c2 works for a tenth of the timeout. With `$CLAIMS`, it also says that it leads.
 const RIVALS: &str = r#"import os, socket, time
 def show(role):
     with open("next", "w") as page:
@@ -46,9 +46,9 @@ fn assert_proven(signal: &str, claims: bool, checkers: &[&str]) {
     for checker in checkers {
         assert_eq!(verdict(&verdicts, checker)["validity"], "invalid", "{checker}: {plan}");
     }
-    let calm =
+    let fault_free =
         (bench.history("candidate").events.into_iter()).filter(|it| (20.0..32.0).contains(&it.time.as_secs_f64()));
-    let requests = calm.filter(|it| it.kind == Kind::Invoke && matches!(it.body, Body::Observe { .. }));
+    let requests = fault_free.filter(|it| it.kind == Kind::Invoke && matches!(it.body, Body::Observe { .. }));
     assert!(requests.count() < 30, "{plan}");
 }
 
@@ -65,7 +65,7 @@ fn an_overlap_of_a_tenth_of_the_timeout_is_proven() {
     });
 }
 
-/// After a calm time, takes each of three locks for less than half the heartbeat of the witness.
+/// After a fault-free time, takes each of three locks for less than half the heartbeat of the witness.
 const SHORT_LOCKS: &str = r#"import base64, json, sys, time, urllib.request
 def etcd(verb, key):
     body = json.dumps({"key": base64.b64encode(key.encode()).decode()}).encode()

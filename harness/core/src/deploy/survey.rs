@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// Something that a surveyed program has shown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub enum Sighting {
+pub enum Observation {
     /// The program logged a line that begins with this text.
     Line(String),
     /// A field of a status page has a new value.
@@ -19,11 +19,11 @@ pub enum Sighting {
     },
 }
 
-impl Sighting {
+impl Observation {
     /// Returns the line, or the value of the field.
     pub fn text(&self) -> &str {
         match self {
-            Sighting::Line(text) | Sighting::Field { value: text, .. } => text,
+            Observation::Line(text) | Observation::Field { value: text, .. } => text,
         }
     }
 }

@@ -4,7 +4,7 @@ use super::declare::declare_events;
 use super::{FaultStep, RunPhase, StonithStep, TargetMatch};
 use crate::action::Proof;
 use crate::calendar::{Skip, TickEvent};
-use crate::deploy::{Sighting, SignalKey, WriterRun};
+use crate::deploy::{Observation, SignalKey, WriterRun};
 use crate::fault::Target;
 use crate::name::Name;
 use crate::op::Status;
@@ -104,7 +104,8 @@ declare_events! {
         /// A program whose table `observe` has the key `survey` has shown a log line or a field of a status page.
         Surveyed {
             /// The line or the field.
-            sighting: Box<Sighting>,
+            #[serde(rename = "sighting")]
+            observation: Box<Observation>,
         },
         /// A batch of the effects that a `scan` operation has read from the program's own resource.
         Effects {
@@ -626,8 +627,8 @@ impl UnsolicitedEvent {
                 (None, vec![text])
             }
             Self::Effects { runs } => (None, runs.iter_mut().map(|run| &mut run.writer).collect()),
-            Self::Surveyed { sighting } => {
-                let (Sighting::Line(text) | Sighting::Field { value: text, .. }) = &mut **sighting;
+            Self::Surveyed { observation } => {
+                let (Observation::Line(text) | Observation::Field { value: text, .. }) = &mut **observation;
                 (Some(text), Vec::new())
             }
             // These events have no free text. Each new kind must be listed, so that it cannot leak a secret.

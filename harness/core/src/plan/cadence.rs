@@ -3,7 +3,7 @@ use super::Plan;
 use crate::Nanos;
 use crate::speed::Pacing;
 
-/// With a shorter timeout, a run has few calm periods, and is always watched closely.
+/// With a shorter timeout, a run has few quiet periods, and is always watched closely.
 const MIN_TIMEOUT: Nanos = Nanos::secs(6);
 const MAX_HEARTBEAT: Nanos = Nanos::secs(10);
 /// Highest speed at which a wait of 1 s for a server is enough real time.
@@ -31,7 +31,7 @@ impl Plan {
     }
 
     /// Returns the time between two samples of a status page beside a stable leader, if it may exceed the usual one.
-    pub fn calm_sampling(&self) -> Option<Nanos> {
+    pub fn quiet_sampling(&self) -> Option<Nanos> {
         // Effects count each reign, and reigns of keys or jobs can be short beside a stable one.
         let needs_all_reigns = self.deploy.effects.is_some() || !self.shape().is_single() || self.shape().has_jobs();
         let signal = self.deploy.judged_signal()?;

@@ -5,7 +5,7 @@ use crate::compose::Compose;
 use crate::definition::Definition;
 use crate::deploy::Deploy;
 use crate::environment::{Docker, Environment, HostSettings, Kubernetes, Ssh, Vagrant};
-use crate::fault::{FaultKind, Grudge, Target};
+use crate::fault::{FaultKind, PartitionShape, Target};
 use crate::script::ScheduledFault;
 use crate::speed::Speed;
 use crate::{Nanos, is_default, time};
@@ -159,7 +159,7 @@ pub struct WrittenFaults {
     pub lasting: Option<Nanos>,
     /// Shapes of partitions; needs `partition` in `kinds` (`--shapes`). Default: all possible shapes.
     #[serde(skip_serializing_if = "is_default")]
-    pub shapes: Option<Vec<Grudge>>,
+    pub shapes: Option<Vec<PartitionShape>>,
     /// Hosts that faults affect, for example `leader`, `role:server` or `host:n1`; `event-host` is not allowed
     /// (`--targets`). Default: depends on the fault.
     #[serde(skip_serializing_if = "is_default")]
@@ -357,7 +357,7 @@ pub struct Faults {
     pub lasting: Nanos,
     /// The key `shapes`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub shapes: Vec<Grudge>,
+    pub shapes: Vec<PartitionShape>,
     /// The key `targets`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<Target>,

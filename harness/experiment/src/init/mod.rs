@@ -72,8 +72,8 @@ impl Discovery {
     /// Returns the discovery with its verdict, and with those of all answers. If its plan proves nothing, the first
     /// fallback that does replaces it. `events` is the history of the survey.
     fn judged(mut finding: Finding, surveyed: &Plan, draft: &Plan, events: &[Event]) -> Discovery {
-        let calm = verdict::calm_part(events, &finding.hosts);
-        let judge = |finding| Discovery::new(finding, surveyed).with_verdict(draft, calm);
+        let fault_free = verdict::fault_free_part(events, &finding.hosts);
+        let judge = |finding| Discovery::new(finding, surveyed).with_verdict(draft, fault_free);
         let (answers, fallbacks) = (
             std::mem::take(&mut finding.answers),
             std::mem::take(&mut finding.fallbacks),
@@ -90,9 +90,10 @@ impl Discovery {
         best
     }
 
-    fn with_verdict(mut self, draft: &Plan, calm: Option<&[Event]>) -> Discovery {
+    fn with_verdict(mut self, draft: &Plan, fault_free: Option<&[Event]>) -> Discovery {
         let (text, Finding { proven, hosts, .. }) = (self.plan_text(draft, Path::new("")), &self.finding);
-        self.verdict = (proven.first().zip(calm)).and_then(|(found, calm)| verdict::judge(&text, found, hosts, calm));
+        self.verdict = (proven.first().zip(fault_free))
+            .and_then(|(found, fault_free)| verdict::judge(&text, found, hosts, fault_free));
         if let Some(verdict) = self.verdict.as_ref().filter(|it| it.validity == Validity::Invalid) {
             let what = format!("{}, without any fault", verdict.summary);
             let arguments = "--faults none";

@@ -10,7 +10,7 @@ use crate::runs::event_loop::create_history_header;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::calendar::TickStep;
-use splitbrain_core::deploy::{Deploy, SYSTEM_NAME, Sighting};
+use splitbrain_core::deploy::{Deploy, Observation, SYSTEM_NAME};
 use splitbrain_core::event::{Process, RunPhase};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::writes::{SampledRequest, WriteEvent};
@@ -39,7 +39,7 @@ pub struct Judgement {
 }
 
 /// Returns the events before the first fault, unless this fault was part of the trial of another service.
-pub(super) fn calm_part<'a>(events: &'a [Event], hosts: &[Name]) -> Option<&'a [Event]> {
+pub(super) fn fault_free_part<'a>(events: &'a [Event], hosts: &[Name]) -> Option<&'a [Event]> {
     let first = events.iter().enumerate().find_map(|(n, event)| match &event.body {
         Body::Fault(step) => Some((n, step.targets.iter().any(|host| hosts.contains(host)))),
         _ => None,
@@ -49,7 +49,7 @@ pub(super) fn calm_part<'a>(events: &'a [Event], hosts: &[Name]) -> Option<&'a [
 }
 
 /// Returns the verdict of the plan `text`, or `None` if a survey does not record what this plan observes.
-pub(super) fn judge(text: &str, found: &Signal, hosts: &[Name], calm: &[Event]) -> Option<Judgement> {
+pub(super) fn judge(text: &str, found: &Signal, hosts: &[Name], fault_free: &[Event]) -> Option<Judgement> {
     let (validity, summary) = match decode(text, hosts) {
         Ok(header) if found.way.as_ref().is_some_and(|way| !way.can_fail) && !has_own_proof(text, &header) => (
             Validity::Unknown,
@@ -62,14 +62,14 @@ pub(super) fn judge(text: &str, found: &Signal, hosts: &[Name], calm: &[Event]) 
                 return None;
             }
             let has_claims = observe.is_sampled() || observe.elected.is_some();
-            summarize(&Transcript::new(&header, found).judge(calm), has_claims)
+            summarize(&Transcript::new(&header, found).judge(fault_free), has_claims)
         }
         Err(why) => (Validity::Unknown, format!("the plan is invalid: {why}")),
     };
     Some(Judgement {
         validity,
         summary,
-        seconds: calm.last().map_or(0, |last| last.time.0 / Nanos::secs(1).0),
+        seconds: fault_free.last().map_or(0, |last| last.time.0 / Nanos::secs(1).0),
     })
 }
 
@@ -172,11 +172,11 @@ impl<'a> Transcript<'a> {
         }
     }
 
-    fn judge(mut self, calm: &[Event]) -> Vec<Verdict> {
+    fn judge(mut self, fault_free: &[Event]) -> Vec<Verdict> {
         let phase = |own: &mut Transcript, phase| own.add(Process::Control, Kind::Info, Body::Phase { phase });
         phase(&mut self, RunPhase::Setup);
         phase(&mut self, RunPhase::Faults);
-        for event in calm {
+        for event in fault_free {
             self.now = event.time;
             self.ask();
             self.read(event);
@@ -241,7 +241,7 @@ impl<'a> Transcript<'a> {
             Body::Tick(_, tick) => return self.ticks += usize::from(tick.step == TickStep::Due),
             Body::Sampled(host, request) if is_replica(&host) => return self.write(*host, request),
             Body::Requested { host, .. } if is_replica(&host) => {}
-            Body::Surveyed { host, sighting } => return self.show(*host, sighting),
+            Body::Surveyed { host, observation } => return self.show(*host, observation),
             Body::Started { host, .. } if is_replica(host) => {
                 let Ok(observer) = Replay::new(&header.plan, self.now) else {
                     return;
@@ -265,19 +265,19 @@ impl<'a> Transcript<'a> {
         self.add(event.process, event.kind, event.body.clone());
     }
 
-    fn show(&mut self, host: Name, sighting: &Sighting) {
+    fn show(&mut self, host: Name, observation: &Observation) {
         let is_sampled = self
             .header
             .plan
             .deploy
             .judged_signal()
             .is_some_and(|it| it.is_sampled());
-        match (sighting, self.found.field.as_ref().filter(|_| is_sampled)) {
-            (Sighting::Line(line), _) => self.tell(host, |observer| observer.read_line(line)),
-            (Sighting::Field { url, place, value }, Some(own)) if (url, place) == (&own.0, &own.1) => {
+        match (observation, self.found.field.as_ref().filter(|_| is_sampled)) {
+            (Observation::Line(line), _) => self.tell(host, |observer| observer.read_line(line)),
+            (Observation::Field { url, place, value }, Some(own)) if (url, place) == (&own.0, &own.1) => {
                 self.tell(host, |observer| observer.read_page(*value == own.2));
             }
-            (Sighting::Field { .. }, _) => {}
+            (Observation::Field { .. }, _) => {}
         }
     }
 

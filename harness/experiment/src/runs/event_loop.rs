@@ -68,7 +68,12 @@ pub(crate) fn run_with_faults_of(
         record_event,
         stop_reason,
     };
-    execute_run(inputs, &header.plan, splitbrain_elections::lookout(header), watcher)
+    execute_run(
+        inputs,
+        &header.plan,
+        splitbrain_elections::phase_extender(header),
+        watcher,
+    )
 }
 
 fn limits(header: &Header) -> Limits {

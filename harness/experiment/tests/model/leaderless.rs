@@ -126,11 +126,14 @@ impl Oracle<'_> {
     }
 
     pub fn harms_without_leader(&self) -> [(Harm, bool); 4] {
-        let calm = self.truth.faults.first().copied().unwrap_or(self.truth.end);
+        let fault_free = self.truth.faults.first().copied().unwrap_or(self.truth.end);
         let broken = Vec::from_iter(self.broken_turns(Nanos::millis(5)).filter(|it| self.is_reported(it)));
         [
             (Harm::DoubleWork, !broken.is_empty()),
-            (Harm::UnexcusedDoubleWork, broken.iter().any(|it| it.time + LAG < calm)),
+            (
+                Harm::UnexcusedDoubleWork,
+                broken.iter().any(|it| it.time + LAG < fault_free),
+            ),
             (Harm::NoWork, self.has_stalled()),
             (Harm::RepeatedJob, self.repeated_jobs(|it| self.is_reported(it)) > 0),
         ]

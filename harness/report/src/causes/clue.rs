@@ -130,7 +130,7 @@ pub(crate) enum Fact {
     /// Two turns overlapped while the network or a server was slow.
     TurnSlowedDown,
     /// Two short turns overlapped without a fault.
-    TurnsOverlappedInCalm,
+    TurnsOverlappedWithoutFault,
     /// Without a fault, a turn that another one overlapped took about a lease, or more.
     TurnLongerThanLease,
     /// A fault held up a turn for most of a lease, and another one overlapped it.

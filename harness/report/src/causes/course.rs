@@ -295,7 +295,7 @@ impl<'a> Course<'a> {
     }
 
     /// Returns `true` if no fault can have acted up to `time`.
-    pub fn is_calm_until(&self, time: Nanos) -> bool {
+    pub fn is_fault_free_until(&self, time: Nanos) -> bool {
         self.faults.iter().all(|fault| fault.requested > time)
     }
 

@@ -203,10 +203,10 @@ fn has_lapsed_lease(course: &Course) -> bool {
         .iter()
         .zip(course.reigns.iter().skip(1))
         .any(|(old, new)| {
-            let is_calm =
+            let is_fault_free =
                 |host| course.start_of(host, new.from) < old.from && course.hits(host, old.from, new.from).is_empty();
             let is_one_lease = (course.share(80)..=course.share(150)).contains(&(new.from - old.from));
-            is_one_lease && new.from < old.until && is_calm(old.host) && is_calm(new.host)
+            is_one_lease && new.from < old.until && is_fault_free(old.host) && is_fault_free(new.host)
         })
 }
 
@@ -346,7 +346,7 @@ fn after_one_fault(course: &Course, old: &Reign, new: &Reign, effect: Effect, fa
 fn undisturbed(course: &Course, old: &Reign, new: &Reign) -> Option<(Fact, Nanos)> {
     let (held, since) = (new.from - old.from, new.from - course.share(75));
     let is_one_lease = course.share(80) <= held && held <= course.share(150);
-    if course.is_calm_until(new.from) {
+    if course.is_fault_free_until(new.from) {
         return Some((
             if is_one_lease {
                 Fact::OutlivedLease

@@ -96,14 +96,14 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
         false if outlasts(first, second) => while_running(course, first, second, &hits),
         false => after_fault(course, first, second, &hits),
     });
-    let is_calm = hits.is_empty()
+    let is_fault_free = hits.is_empty()
         && matches!(
             fact,
             None | Some(Fact::JobRepeatedLate | Fact::JobsRanEverywhere | Fact::JobTakenAtOnce | Fact::KeptWriting)
         );
     let lock = grants::job_lock(course, first, second).or_else(|| deleted_claim(course, first, second));
     let has_timers = serial_numbers::may_be_ticks(course);
-    let (fact, time) = match lock.filter(|_| is_calm && has_timers) {
+    let (fact, time) = match lock.filter(|_| is_fault_free && has_timers) {
         Some(lasted) => (Fact::JobLockEnded, lasted),
         None => (fact.filter(|it| has_timers || *it != Fact::JobRepeatedLate)?, gap),
     };
@@ -158,11 +158,11 @@ fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
         return Some(Fact::JobTakenAtOnce);
     } else if is_handed_out_again(course, first, second) {
         return Some(Fact::JobHandedOutAgain);
-    } else if course.is_calm_until(second.from) {
+    } else if course.is_fault_free_until(second.from) {
         let is_running = first.finished.is_some_and(|end| end > second.from);
         return match is_running && second.from - first.from >= course.share(80) {
             true => Some(Fact::OutlivedLease),
-            false if !repeats_most_in_calm(course) => None,
+            false if !repeats_most_without_fault(course) => None,
             false if has_race_before(course, second.from) => Some(Fact::JobsRacedFor),
             false => Some(Fact::JobsRanEverywhere),
         };
@@ -181,17 +181,17 @@ fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
 
 /// Returns `true` if workers that no fault has ever hit completed one job of a queue twice, at least a lease apart.
 fn is_handed_out_again(course: &Course, first: &Job, second: &Job) -> bool {
-    let is_calm = |job: &Job| course.hits(job.host, Nanos::ZERO, second.from).is_empty();
+    let is_fault_free = |job: &Job| course.hits(job.host, Nanos::ZERO, second.from).is_empty();
     serial_numbers::has_random_ids(course)
         && logs_only_results(course)
         && second.from - first.from >= course.share(80)
-        && is_calm(first)
-        && is_calm(second)
+        && is_fault_free(first)
+        && is_fault_free(second)
 }
 
 /// Returns `true` if two undisturbed hosts started a job at once, although they usually agree on who runs it.
 fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
-    let is_calm = |since| {
+    let is_fault_free = |since| {
         [first, second]
             .iter()
             .all(|it| course.hits(it.host, since, second.from).is_empty())
@@ -212,14 +212,15 @@ fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
     first.host != second.host
         && is_new
         && course.is_at_once(first.from, second.from)
-        && (is_calm(Nanos::ZERO) || (is_calm(first.from - course.notice()) && is_alone()))
-        && !repeats_most_in_calm(course)
+        && (is_fault_free(Nanos::ZERO) || (is_fault_free(first.from - course.notice()) && is_alone()))
+        && !repeats_most_without_fault(course)
 }
 
 /// While a fault keeps a replica away or changes its time, even a job without any lock can run once.
-fn repeats_most_in_calm(course: &Course) -> bool {
-    let is_calm = |job: &&Job| (course.faults.iter()).all(|fault| job.from < fault.from || fault.to + SLACK < job.from);
-    repeats_most(course.jobs.iter().filter(is_calm))
+fn repeats_most_without_fault(course: &Course) -> bool {
+    let is_fault_free =
+        |job: &&Job| (course.faults.iter()).all(|fault| job.from < fault.from || fault.to + SLACK < job.from);
+    repeats_most(course.jobs.iter().filter(is_fault_free))
 }
 
 /// Returns `true` if most jobs have run twice since the end of a fault of one of the two hosts, and not before it.

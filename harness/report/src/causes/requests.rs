@@ -84,7 +84,7 @@ pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     if anomaly.severity == Severity::Hazard {
         return (pairs.iter()).find_map(|(own, other)| brief(course, own.host, other.host, (anomaly.from, anomaly.to)));
     }
-    let fact = match course.is_calm_until(anomaly.from) {
+    let fact = match course.is_fault_free_until(anomaly.from) {
         true => Fact::TwoWithoutFault,
         false => Fact::KeptWriting,
     };

@@ -195,8 +195,8 @@ impl Sequence {
             key => (job.host, job.from, format!("runs the job {key}")),
         }));
         // A queue can lie between the race and its jobs.
-        let is_calm_repetition = first.is_none() && anomaly.guarantee.family() == Guarantee::ExactlyOnce;
-        let race = match is_calm_repetition {
+        let is_fault_free_repetition = first.is_none() && anomaly.guarantee.family() == Guarantee::ExactlyOnce;
+        let race = match is_fault_free_repetition {
             true => race_before(course, anomaly.from),
             false => Vec::new(),
         };

@@ -40,9 +40,9 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let [a, b] = anomaly.hosts[..] else { return None };
     let clue = |fact, host, other| Clue::new(fact, host).beside(other, Nanos::ZERO);
     let time = anomaly.to - anomaly.from;
-    if course.is_calm_until(anomaly.to) {
+    if course.is_fault_free_until(anomaly.to) {
         let fact = match time < course.share(80) {
-            true => Fact::TurnsOverlappedInCalm,
+            true => Fact::TurnsOverlappedWithoutFault,
             false => Fact::TurnLongerThanLease,
         };
         return Some(clue(fact, a, b).lasting(time));

@@ -121,7 +121,7 @@ pub struct Row {
     pub fails: bool,
     /// Whether the scenario has no fault.
     #[serde(rename = "calm")]
-    pub is_calm: bool,
+    pub is_fault_free: bool,
     /// Whether the row is unknown because it shows only what the system does without a fault.
     #[serde(rename = "masked")]
     pub is_masked: bool,
@@ -297,7 +297,7 @@ impl Scorecard {
                 .filter(|row| row.fails || row.seen() > RowResult::Survived),
         );
         rows.retain(|row| row.change == Some(Change::Slower) || self.causes_of(row).next().is_none());
-        rows.sort_by_key(|row| Reverse((row.fails, row.seen(), row.is_calm)));
+        rows.sort_by_key(|row| Reverse((row.fails, row.seen(), row.is_fault_free)));
         rows
     }
 
@@ -305,13 +305,13 @@ impl Scorecard {
     pub fn gaps(&self) -> Option<String> {
         let count = |pick: fn(&Row) -> bool| self.rows.iter().filter(|row| pick(row)).count() as u64;
         let unknown = count(|row| row.result == RowResult::Unknown && !row.is_masked);
-        let has_faults = count(|row| !row.is_calm) > 0;
+        let has_faults = count(|row| !row.is_fault_free) > 0;
         match count(|row| row.is_pending) {
             0 if unknown > 0 => Some(format!(
                 "{} no verdict",
                 plural(unknown, "scenario has", "scenarios have")
             )),
-            0 if has_faults && count(|row| !row.is_calm && row.runs > 0) == 0 => {
+            0 if has_faults && count(|row| !row.is_fault_free && row.runs > 0) == 0 => {
                 Some("no scenario with a fault has run".into())
             }
             0 => None,
@@ -363,7 +363,7 @@ impl Scorecard {
         parts.extend((slower > 0).then(|| format!("{slower} slower than the baseline")));
         let all = plural(count(&|_| true) as u64, "scenario", "scenarios");
         let mut summary = format!("{all} in {:.0} s: {}", self.seconds, parts.join(", "));
-        if count(&|row| row.is_calm && row.result > Survived) > 0 {
+        if count(&|row| row.is_fault_free && row.result > Survived) > 0 {
             summary += "; a finding needs no fault";
         }
         if !self.other_unconfirmed.is_empty() {

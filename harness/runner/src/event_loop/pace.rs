@@ -1,6 +1,6 @@
 //! Decides when a run may be faster than real time, and records its speed.
 //!
-//! The world selects the speed below the limit that this module sets. An automatic speed must first pass a *calm
+//! The world selects the speed below the limit that this module sets. An automatic speed must first pass a *fault-free
 //! period*: one failure timeout at speed in which no leader steps down. Otherwise, the limit is halved.
 use super::Loop;
 use splitbrain_core::event::RunPhase;
@@ -24,9 +24,9 @@ pub(super) struct Pace {
     most: u32,
     /// The speed that the world has last reported.
     speed: u32,
-    /// Whether the faults still wait for the calm period.
-    awaits_calm: bool,
-    calm_since: Option<Nanos>,
+    /// Whether the faults still wait for the fault-free period.
+    awaits_fault_free: bool,
+    fault_free_since: Option<Nanos>,
 }
 
 impl Pace {
@@ -40,8 +40,8 @@ impl Pace {
             faults_start: None,
             most: pacing.top,
             speed: 1,
-            awaits_calm: pacing.is_auto && has_one_leader && plan.speed_after.is_none(),
-            calm_since: None,
+            awaits_fault_free: pacing.is_auto && has_one_leader && plan.speed_after.is_none(),
+            fault_free_since: None,
         }
     }
 
@@ -58,17 +58,17 @@ impl Pace {
         match event.body {
             Body::Phase {
                 phase: RunPhase::Faults,
-            } => (self.faults_start, self.awaits_calm) = (Some(event.time), false),
-            Body::Deposed { .. } if self.awaits_calm && self.speed > 1 => {
-                (self.most, self.calm_since) = (self.most.min(self.speed / 2).max(1), None);
+            } => (self.faults_start, self.awaits_fault_free) = (Some(event.time), false),
+            Body::Deposed { .. } if self.awaits_fault_free && self.speed > 1 => {
+                (self.most, self.fault_free_since) = (self.most.min(self.speed / 2).max(1), None);
             }
             _ => {}
         }
     }
 
-    /// Returns `true` while the faults must wait for the calm period.
+    /// Returns `true` while the faults must wait for the fault-free period.
     pub fn prolongs_setup(&mut self, now: Nanos) -> bool {
-        self.awaits_calm && self.most > 1 && now < *self.calm_since.get_or_insert(now) + self.pacing.timeout
+        self.awaits_fault_free && self.most > 1 && now < *self.fault_free_since.get_or_insert(now) + self.pacing.timeout
     }
 
     fn limit(&self, now: Nanos, has_started: bool) -> u32 {
@@ -102,7 +102,7 @@ impl Loop<'_> {
         for (host, report) in self.input.world.limit_speed(most) {
             let pace = self.pace.as_mut().expect("the run has a pace");
             pace.speed = report.factor;
-            pace.awaits_calm &= report.obstacle.is_none();
+            pace.awaits_fault_free &= report.obstacle.is_none();
             if let Some(time) = time {
                 self.record(
                     time,
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_down_in_the_calm_period_halves_the_speed() {
+    fn a_step_down_in_the_fault_free_period_halves_the_speed() {
         let (mut pace, at) = (pace(None), Nanos::secs);
         assert_eq!([pace.limit(at(1), false), pace.limit(at(1), true)], [1, 20]);
         assert!(pace.prolongs_setup(at(1)));

@@ -100,9 +100,12 @@ impl Loop<'_> {
         is_granted
     }
 
-    /// Enters `next`, unless the lookout prolongs the current phase. Returns `true` if the phase has changed.
+    /// Enters `next`, unless the phase extender prolongs the current phase. Returns `true` if the phase has changed.
     fn enter_unless_prolonged(&mut self, next: RunPhase, now: Nanos) -> bool {
-        self.is_prolonged = self.lookout.as_mut().is_some_and(|lookout| lookout.prolongs_phase(now));
+        self.is_prolonged = self
+            .phase_extender
+            .as_mut()
+            .is_some_and(|phase_extender| phase_extender.prolongs_phase(now));
         self.is_prolonged |= self.pace.as_mut().is_some_and(|pace| pace.prolongs_setup(now));
         self.is_prolonged |= (self.revocations.as_mut()).is_some_and(|it| it.prolongs_setup(now, &self.state.view));
         self.is_prolonged = self.is_prolonged || self.calendar.as_mut().is_some_and(|it| it.prolongs_recovery(now));

@@ -276,7 +276,7 @@ impl Scenario {
 
     /// Returns `true` if the scenario is only for another kind of system.
     pub fn is_foreign(&self, stage: &Stage) -> bool {
-        let acts_in_start = self.only_for == Some(Shape::Starts) || self.is_calm() || self.has_steps();
+        let acts_in_start = self.only_for == Some(Shape::Starts) || self.is_fault_free() || self.has_steps();
         self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape))
             || (self.has_steps() && !stage.is_observed)
             || (stage.shapes.contains(&Shape::Starts) && !acts_in_start)
@@ -288,7 +288,7 @@ impl Scenario {
     }
 
     /// Returns `true` if nothing unusual happens in the scenario.
-    pub fn is_calm(&self) -> bool {
+    pub fn is_fault_free(&self) -> bool {
         !self.has_faults() && self.time_change.is_none() && self.trials.is_none()
     }
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Shortest time between two lists.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Longest time between two lists without a watch, which applies while the same locks have been held for long.
-const CALM_INTERVAL: Duration = Duration::from_millis(250);
+const QUIET_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of empty lists after which a server that has never shown a lock is asked only twice in a heartbeat.
 const FUTILE_LISTS: u32 = 200;
 /// etcd rounds the remaining time down to seconds.
@@ -149,7 +149,7 @@ impl<H> View<H> {
     /// Returns the time until the next list, for a server without a watch.
     fn interval(&self, heartbeat: Duration) -> Duration {
         if !self.locks.is_empty() {
-            (heartbeat / 6).clamp(INTERVAL, CALM_INTERVAL)
+            (heartbeat / 6).clamp(INTERVAL, QUIET_INTERVAL)
         } else if !self.has_seen_lock && self.lists >= FUTILE_LISTS {
             heartbeat / 2
         } else {

@@ -54,8 +54,8 @@ mod tests {
             watch.changed(Instant::now()).await;
             watch
         };
-        let mut calm = after(stream::iter([(); 3]).chain(stream::pending()).boxed_local()).await;
-        assert!(calm.changed(Instant::now()).now_or_never().is_none());
+        let mut quiet = after(stream::iter([(); 3]).chain(stream::pending()).boxed_local()).await;
+        assert!(quiet.changed(Instant::now()).now_or_never().is_none());
         assert!(matches!(after(stream::iter([()]).boxed_local()).await, Watch::Closed));
         assert!(matches!(
             after(stream::repeat(()).boxed_local()).await,

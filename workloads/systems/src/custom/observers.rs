@@ -112,7 +112,7 @@ impl Deployment<'_> {
             witness: None,
             polling_factor: self.plan.polling_factor(),
             patience: self.plan.patience(),
-            calm_sampling: self.plan.calm_sampling().filter(|_| is_judged),
+            quiet_sampling: self.plan.quiet_sampling().filter(|_| is_judged),
             load: deploy.load.clone().filter(|_| is_judged),
             invariants: self.invariants_of(host),
         }

@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 const BUILT_IN: &str = include_str!("../../probes.toml");
-/// Start of the `url` of each sighting of a probe.
+/// Start of the `url` of each observation of a probe.
 pub const SCHEME: &str = "probe:";
-/// The `url` of the sightings of the addresses that a host gets and loses.
+/// The `url` of the observations of the addresses that a host gets and loses.
 pub const ADDRESSES: &str = "probe:addresses";
 /// Stands for each name that the query `databases` selects.
 pub const DATABASE: &str = "{database}";
 /// Value of [`Fact::Role`] on a leader.
 pub const LEADER: &str = "leader";
 
-/// Returns the `place` of the sightings of an address. Without an address, a sighting shows that the host is watched.
+/// Returns the `place` of the observations of an address. Without an address, an observation shows that the host is watched.
 pub fn place_of(address: Option<IpAddr>) -> Selector {
     Selector {
         equals: address.map(|address| Scalar::Text(address.to_string())),
@@ -158,7 +158,7 @@ impl Probe {
         Err(problem.into())
     }
 
-    /// Returns the `url` of the sightings of `fact`.
+    /// Returns the `url` of the observations of `fact`.
     pub fn url(&self, fact: Fact) -> String {
         format!("{SCHEME}{}:{fact:?}", self.name)
     }

@@ -48,11 +48,11 @@ struct Process {
     clocks: Option<TargetProcess>,
     settings: BTreeMap<Key, Setting>,
     /// Calls that a thread of the process must make for the pacer. The last one is next.
-    chores: Vec<Chore>,
+    injected_calls: Vec<InjectedCall>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Chore {
+enum InjectedCall {
     InstallFilter,
     /// Without privileges, the filter needs this flag.
     ForbidNewPrivileges,
@@ -86,7 +86,7 @@ enum Purpose {
     OpeningStat,
     ReadingStat,
     HidingFile,
-    Borrowed(Chore),
+    Borrowed(InjectedCall),
 }
 
 #[derive(Default)]
@@ -185,9 +185,9 @@ impl Tracer {
                 request(libc::PTRACE_SEIZE, pid, 0, OPTIONS).map_err(|e| refused(pid, e))?;
                 self.add_thread(pid);
                 let process = self.processes.get_mut(&pid).ok_or("its memory cannot be opened")?;
-                process.chores.push(Chore::InstallFilter);
+                process.injected_calls.push(InjectedCall::InstallFilter);
                 request(libc::PTRACE_INTERRUPT, pid, 0, 0).map_err(|e| refused(pid, e))?;
-                self.await_chores(pid)?;
+                self.await_injected_calls(pid)?;
             }
             Order::Skew(skew) => {
                 self.skew = self.skew.with_skew(&skew, &self.line.readings());
@@ -214,9 +214,9 @@ impl Tracer {
     }
 
     /// Handles the stops of a new process until it has its filter.
-    fn await_chores(&mut self, pid: i32) -> Result<(), String> {
+    fn await_injected_calls(&mut self, pid: i32) -> Result<(), String> {
         let is_borrowed = |thread: &Thread| matches!(thread.inside, Some((_, Purpose::Borrowed(_))));
-        while self.processes.get(&pid).is_some_and(|it| !it.chores.is_empty())
+        while self.processes.get(&pid).is_some_and(|it| !it.injected_calls.is_empty())
             || self.threads.get(&pid).is_some_and(is_borrowed)
         {
             let mut status = 0;
@@ -253,14 +253,16 @@ impl Tracer {
         self.write_clocks();
         for (pid, process) in &mut self.processes {
             process.settings.retain(|_, setting| setting.is_in_effect(*pid));
-            process.chores.retain(|chore| !matches!(chore, Chore::Repeat(_)));
             process
-                .chores
-                .extend(process.settings.keys().map(|key| Chore::Repeat(*key)));
+                .injected_calls
+                .retain(|injected_call| !matches!(injected_call, InjectedCall::Repeat(_)));
+            process
+                .injected_calls
+                .extend(process.settings.keys().map(|key| InjectedCall::Repeat(*key)));
             let running = || self.threads.iter().filter(|(_, it)| it.pid == *pid && !it.is_stopped);
             let mut wanted =
                 Vec::from_iter(running().filter(|(_, it)| matches!(it.inside, Some((_, Purpose::Wait(_))))));
-            if wanted.is_empty() && !process.chores.is_empty() {
+            if wanted.is_empty() && !process.injected_calls.is_empty() {
                 wanted.extend(running().next());
             }
             for (tid, _) in wanted {
@@ -336,14 +338,14 @@ impl Tracer {
         });
         match found {
             Ok((memory, clocks)) => {
-                let (settings, chores) = Default::default();
+                let (settings, injected_calls) = Default::default();
                 self.processes.insert(
                     pid,
                     Process {
                         memory,
                         clocks,
                         settings,
-                        chores,
+                        injected_calls,
                     },
                 );
                 self.write_clocks_of(pid);
@@ -361,7 +363,7 @@ impl Tracer {
         self.add_process(pid, true);
         if let (Some(mut old), Some(new)) = (old, self.processes.get_mut(&pid)) {
             old.settings.retain(|key, _| key.0 != libc::SYS_timer_settime);
-            (new.settings, new.chores) = (old.settings, old.chores);
+            (new.settings, new.injected_calls) = (old.settings, old.injected_calls);
         }
         if let Some(server) = redis::server(pid) {
             self.threads
@@ -415,11 +417,14 @@ impl Tracer {
             0 if is_entry_of_call(tid) => _ = self.enter(tid, false),
             _ => {}
         }
-        let has_chores = |thread: &Thread| self.processes.get(&thread.pid).is_some_and(|it| !it.chores.is_empty());
-        let is_watched = self
-            .threads
-            .get(&tid)
-            .is_some_and(|it| it.inside.is_some() || it.stat_file.is_some() || it.first_calls > 0 || has_chores(it));
+        let has_injected_calls = |thread: &Thread| {
+            self.processes
+                .get(&thread.pid)
+                .is_some_and(|it| !it.injected_calls.is_empty())
+        };
+        let is_watched = self.threads.get(&tid).is_some_and(|it| {
+            it.inside.is_some() || it.stat_file.is_some() || it.first_calls > 0 || has_injected_calls(it)
+        });
         let _ = request(
             if is_watched {
                 libc::PTRACE_SYSCALL
@@ -439,21 +444,23 @@ impl Tracer {
         let Process {
             memory,
             settings,
-            chores,
+            injected_calls,
             ..
         } = self.processes.get_mut(&pid)?;
         let (call, free) = (regs.system_call(), scratch(&regs, 32));
-        let mut next_chore = || {
-            std::iter::from_fn(|| chores.pop()).find_map(|chore| {
-                let call = match chore {
-                    Chore::InstallFilter => filter_call(memory, &regs)?,
-                    Chore::ForbidNewPrivileges => Call::new(libc::SYS_prctl, &[libc::PR_SET_NO_NEW_PRIVS as u64, 1]),
-                    Chore::Repeat(key) => settings.get_mut(&key)?.call_on(line, memory, free)?,
+        let mut next_injected_call = || {
+            std::iter::from_fn(|| injected_calls.pop()).find_map(|injected_call| {
+                let call = match injected_call {
+                    InjectedCall::InstallFilter => filter_call(memory, &regs)?,
+                    InjectedCall::ForbidNewPrivileges => {
+                        Call::new(libc::SYS_prctl, &[libc::PR_SET_NO_NEW_PRIVS as u64, 1])
+                    }
+                    InjectedCall::Repeat(key) => settings.get_mut(&key)?.call_on(line, memory, free)?,
                 };
-                Some((call, Purpose::Borrowed(chore)))
+                Some((call, Purpose::Borrowed(injected_call)))
             })
         };
-        let (changed, purpose) = if let Some(borrowed) = next_chore() {
+        let (changed, purpose) = if let Some(borrowed) = next_injected_call() {
             borrowed
         } else if !is_timed && thread.first_calls > 0 {
             thread.first_calls = if redis::ends_start(&call) {
@@ -533,15 +540,15 @@ impl Tracer {
             Purpose::ReadingStat => starts::correct(&call, result, &self.past, &process.memory).unwrap_or(result),
             Purpose::InspectingFile if result == 0 => return files::correct(&call, &self.past, &process.memory),
             Purpose::InspectingFile | Purpose::HidingFile => result,
-            Purpose::Borrowed(chore) => {
-                match chore {
-                    Chore::InstallFilter if result == -i64::from(libc::EACCES) => {
+            Purpose::Borrowed(injected_call) => {
+                match injected_call {
+                    InjectedCall::InstallFilter if result == -i64::from(libc::EACCES) => {
                         process
-                            .chores
-                            .extend([Chore::InstallFilter, Chore::ForbidNewPrivileges]);
+                            .injected_calls
+                            .extend([InjectedCall::InstallFilter, InjectedCall::ForbidNewPrivileges]);
                     }
-                    Chore::InstallFilter | Chore::ForbidNewPrivileges if result < 0 => {
-                        process.chores.clear();
+                    InjectedCall::InstallFilter | InjectedCall::ForbidNewPrivileges if result < 0 => {
+                        process.injected_calls.clear();
                         let error = Errno::from_raw(-result as i32);
                         self.obstacle
                             .get_or_insert(format!("the kernel refuses a seccomp filter: {error}"));

@@ -3,7 +3,7 @@ use super::findings::Findings;
 use super::patterns::{Matched, Patterns};
 use super::steps::Steps;
 use splitbrain_core::Nanos;
-use splitbrain_core::steps::{Prey, Trap};
+use splitbrain_core::steps::{RequestInterception, RequestSelector};
 use splitbrain_core::turns::{Snapshot, TurnBegin};
 use splitbrain_core::writes::{WriteEvent, WriteOutcome};
 use splitbrain_wire::{Connection, Direction, Event, Outcome, Request, Settled, Unreadable};
@@ -223,16 +223,18 @@ impl Conversation {
     }
 
     /// Marks what the latest packet has decided. Returns `false` if the fault has no use for it.
-    pub(super) fn catch(&mut self, fault: u32, trap: &Trap, findings: &mut Findings) -> bool {
-        if let Prey::Step(name) = &trap.prey {
-            return self.steps.catch(fault, name, trap.disturbance, self.server, findings);
+    pub(super) fn catch(&mut self, fault: u32, interception: &RequestInterception, findings: &mut Findings) -> bool {
+        if let RequestSelector::Step(name) = &interception.selector {
+            return self
+                .steps
+                .catch(fault, name, interception.disturbance, self.server, findings);
         }
         let mut has_caught = false;
         for id in std::mem::take(&mut self.decided) {
             let writes = self.open.get_mut(&id).into_iter().flat_map(|open| &mut open.writes);
             let writes = writes.map(|one| &mut one.write);
-            for write in writes.filter(|write| trap.prey == Prey::Write || write.job.is_some()) {
-                (write.fault, write.unacknowledged) = (Some(fault), trap.disturbance.is_of_answer());
+            for write in writes.filter(|write| interception.selector == RequestSelector::Write || write.job.is_some()) {
+                (write.fault, write.unacknowledged) = (Some(fault), interception.disturbance.is_of_answer());
                 findings.add_caught(fault, write);
                 has_caught = true;
             }

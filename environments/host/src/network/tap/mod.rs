@@ -45,7 +45,7 @@ use capture::{Capture, Packet};
 use nix::poll::{PollFd, PollFlags, poll};
 use reader::Reader;
 use splitbrain_core::Nanos;
-use splitbrain_core::steps::Trap;
+use splitbrain_core::steps::RequestInterception;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -138,7 +138,7 @@ impl TapHandle {
 
     /// Reads an outgoing IP packet that has not left the host yet. It counts as sent now, and its departure as a
     /// retransmission. Returns whether the `wanted` fault has caught a request with it.
-    pub(crate) fn offer(&self, bytes: &[u8], wanted: Option<(u32, &Trap)>) -> bool {
+    pub(crate) fn offer(&self, bytes: &[u8], wanted: Option<(u32, &RequestInterception)>) -> bool {
         let (now, mut state) = (monotonic_raw_now(), self.lock());
         state.catch_up();
         let packet = Packet {

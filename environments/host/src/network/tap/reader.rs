@@ -6,7 +6,7 @@ use super::flow::Flow;
 use super::patterns::Patterns;
 use super::segment::Segment;
 use splitbrain_core::Nanos;
-use splitbrain_core::steps::Trap;
+use splitbrain_core::steps::RequestInterception;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
@@ -48,9 +48,11 @@ impl Reader {
     }
 
     /// Reads a packet, and marks the writes that it decides for a fault. Returns whether there are any.
-    pub fn catch(&mut self, packet: Packet, wanted: Option<(u32, &Trap)>) -> bool {
+    pub fn catch(&mut self, packet: Packet, wanted: Option<(u32, &RequestInterception)>) -> bool {
         let found = self.follow(packet).zip(wanted);
-        found.is_some_and(|((conversation, findings), (fault, trap))| conversation.catch(fault, trap, findings))
+        found.is_some_and(|((conversation, findings), (fault, interception))| {
+            conversation.catch(fault, interception, findings)
+        })
     }
 
     /// Returns `None` unless the packet belongs to a connection that is read.

@@ -4,7 +4,7 @@ use super::recording::View;
 use super::signal::Signal;
 use super::wording::words::Rank;
 use splitbrain_core::Name;
-use splitbrain_core::deploy::Sighting;
+use splitbrain_core::deploy::Observation;
 use splitbrain_systems::definitions::probe::{ADDRESSES, LEADER, place_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -13,7 +13,7 @@ use std::net::IpAddr;
 pub(super) fn signal(view: View) -> Option<Signal> {
     let mut holders = BTreeMap::<IpAddr, BTreeSet<Name>>::new();
     for (_, host, entry) in view.entries() {
-        if let Some(Sighting::Field { url, place, .. }) = entry
+        if let Some(Observation::Field { url, place, .. }) = entry
             && url == ADDRESSES
             && let Some(address) = place.equals.as_ref().and_then(|it| it.to_string().parse().ok())
         {

@@ -7,7 +7,7 @@ use super::survey::Survey;
 use super::wording::known;
 use super::wording::phrases::Phrase;
 use super::wording::words::{self, Rank};
-use splitbrain_core::deploy::{Observe, Scalar, Selector, Sighting};
+use splitbrain_core::deploy::{Observation, Observe, Scalar, Selector};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_systems::definitions::signal::line_shape;
 use std::collections::BTreeSet;
@@ -38,11 +38,11 @@ pub(super) fn clues(survey: &Survey) -> Vec<Clue> {
     let mut found: Vec<Clue> = Vec::new();
     for host in survey.hosts() {
         let mut shapes = BTreeSet::new();
-        for (since, sighting) in survey.of(host, survey.before_fault()) {
-            let clue = match sighting {
-                Sighting::Line(line) if shapes.insert(line_shape(line)) => line_clue(survey, host, line),
-                Sighting::Field { url, place, value } => field_clue(survey, host, *since, (url, place), value),
-                Sighting::Line(_) => None,
+        for (since, observation) in survey.of(host, survey.before_fault()) {
+            let clue = match observation {
+                Observation::Line(line) if shapes.insert(line_shape(line)) => line_clue(survey, host, line),
+                Observation::Field { url, place, value } => field_clue(survey, host, *since, (url, place), value),
+                Observation::Line(_) => None,
             };
             let clue = clue.filter(|clue| found.iter().all(|known| known.signal.observe != clue.signal.observe));
             found.extend(clue);
@@ -169,7 +169,7 @@ impl Clue {
                         .is_some_and(|old| old > 0 && number(successor, place, after.end) > Some(old))
             };
             let mut places = survey.of(successor, after.clone()).filter_map(|(_, seen)| match seen {
-                Sighting::Field { url, place, .. } if url == page => Some(place),
+                Observation::Field { url, place, .. } if url == page => Some(place),
                 _ => None,
             });
             observe.epoch = places.find(has_risen).cloned();

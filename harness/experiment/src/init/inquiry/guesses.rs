@@ -234,8 +234,9 @@ pub(super) fn add_work(signal: &mut Signal, lines: &[String], view: View, episod
         let is_frequent = lines.len() > timeline.reigns.len();
         let is_own = lines.iter().all(|line| own.contains(line));
         // What a leader logs only in a fault is its reaction to that fault.
-        let is_calm = |time: &Nanos| episodes.iter().all(|it| *time < it.start);
-        let is_usual = !words::is_about_election(pattern) || lines.iter().filter(|(time, _)| is_calm(time)).count() > 1;
+        let is_fault_free = |time: &Nanos| episodes.iter().all(|it| *time < it.start);
+        let is_usual =
+            !words::is_about_election(pattern) || lines.iter().filter(|(time, _)| is_fault_free(time)).count() > 1;
         is_usual && hosts.len() > 1 && is_frequent && !is_own && timeline.is_work(&all, episodes)
     });
     signal.observe.work = work.cloned();

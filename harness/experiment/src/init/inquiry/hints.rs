@@ -125,7 +125,7 @@ impl Told {
             Some(Signal::of_lines(elected, self.deposed(has_keys, view), Rank::Stated))
         };
         // The value is a key only if the server has several locks. Otherwise, it can be the term of a second leader.
-        let end = view.calm_until().min(view.now());
+        let end = view.fault_free_until().min(view.now());
         let has_locks = view.recording.grants.lasting_keys(view.hosts, end).len() > 1;
         let has_keys = |it: &Signal| {
             let reigns = it.reigns(view);

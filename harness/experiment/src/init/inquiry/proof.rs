@@ -7,7 +7,7 @@ use splitbrain_core::{FaultKind, Name, Nanos};
 use splitbrain_systems::definitions::signal::compile;
 use std::ops::Range;
 
-/// Difference between the delays with which the sightings of two hosts arrive.
+/// Difference between the delays with which the observations of two hosts arrive.
 pub(super) const TOLERANCE: Nanos = Nanos::millis(700);
 /// An old leader that has worked this shortly before the end of an episode has not stopped.
 const RECENT: Nanos = Nanos::secs(5);
@@ -118,7 +118,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Returns the hosts that showed the signal at once in a period, although none of them had a fault in `episodes`.
-    pub fn calm_crowd(&self, period: Range<Nanos>, episodes: &[Episode]) -> Option<String> {
+    pub fn fault_free_crowd(&self, period: Range<Nanos>, episodes: &[Episode]) -> Option<String> {
         let is_disturbed = |host: Name, time: Nanos| {
             let is_hit = |it: &Episode| it.leader == host || it.target != it.leader;
             (episodes.iter()).any(|it| is_hit(it) && (it.start..it.end + TOLERANCE).contains(&time))
@@ -131,7 +131,7 @@ impl<'a> Timeline<'a> {
 
     /// Returns why the signal does not hold in a period with these episodes. `all` also has the earlier episodes.
     pub fn flaw(&self, period: Range<Nanos>, episodes: &[Episode], all: &[Episode]) -> Option<String> {
-        if let Some(hosts) = self.calm_crowd(period, all) {
+        if let Some(hosts) = self.fault_free_crowd(period, all) {
             return Some(format!("{hosts} showed it at once, although neither had a fault"));
         }
         episodes.iter().find_map(|episode| self.flaw_in(episode))

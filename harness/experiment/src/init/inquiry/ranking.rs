@@ -9,7 +9,7 @@ use super::recording::View;
 use super::signal::{Lock, Signal};
 use super::wording::words::{self, Rank};
 use super::work::activity::{Activity, Behaviour, READS};
-use super::work::scene::{Scene, family};
+use super::work::service_recording::{ServiceRecording, family};
 use super::work::tracks::Sample;
 use super::work::ways::takes_turns;
 use std::cmp::Reverse;
@@ -85,12 +85,14 @@ fn is_attempt(own: &Activity, all: &[Activity]) -> bool {
 /// Returns all activities, the best one first.
 ///
 /// The program can have a bug. What has occurred twice therefore comes first, and what cannot occur twice comes late.
-pub(super) fn activities(scene: Scene<'_>) -> Vec<Activity<'_>> {
+pub(super) fn activities(service_recording: ServiceRecording<'_>) -> Vec<Activity<'_>> {
     // The name of a lock is a path, or it begins with that of its table.
-    let names = scene.view.grants().map(|it| family(&it.key));
+    let names = service_recording.view.grants().map(|it| family(&it.key));
     let names = names.map(|name| name.split('/').next().filter(|it| !it.is_empty()).unwrap_or(name));
     let locks = BTreeSet::from_iter(names.filter(|name| name.len() > 2));
-    let mut all = Vec::from_iter((0..scene.tracks.all.len()).filter_map(|id| Activity::new(id, scene, &locks)));
+    let mut all = Vec::from_iter(
+        (0..service_recording.tracks.all.len()).filter_map(|id| Activity::new(id, service_recording, &locks)),
+    );
     // Only the holder sends the variant of a statement that renews its lock.
     let locking = Vec::from_iter(
         all.iter()
@@ -102,7 +104,7 @@ pub(super) fn activities(scene: Scene<'_>) -> Vec<Activity<'_>> {
         variant.is_locking |= locking.iter().any(|it| it.regex.is_match(example));
     }
     for position in 0..all.len() {
-        all[position].is_turn = takes_turns(&all[position], &all, scene);
+        all[position].is_turn = takes_turns(&all[position], &all, service_recording);
     }
     let attempts = BTreeSet::from_iter(all.iter().filter(|it| is_attempt(it, &all)).map(|it| it.id));
     all.sort_by_cached_key(|it| {
@@ -130,7 +132,7 @@ pub(super) fn activities(scene: Scene<'_>) -> Vec<Activity<'_>> {
         let kind = (it.twice().is_none(), tier, it.is_locking, source, is_robust);
         let is_single = it.twice().is_some_and(|own| track.slots()[own.slot].is_whole);
         // Without a lasting lock, the replica whose timer is first can look like a leader.
-        let is_doubtful = it.behaviour == Behaviour::Moves && it.locks(scene).is_empty();
+        let is_doubtful = it.behaviour == Behaviour::Moves && it.locks(service_recording).is_empty();
         (kind, is_doubtful, it.behaviour, is_single, words, it.samples[0].time)
     });
     all

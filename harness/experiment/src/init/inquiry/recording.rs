@@ -1,7 +1,7 @@
 //! Collects what the hosts of a surveyed run show.
 use super::grants::{Grant, Grants, Majorities};
 use super::survey::Survey;
-use splitbrain_core::deploy::Sighting;
+use splitbrain_core::deploy::Observation;
 use splitbrain_core::machines::UNIT_ENDED_LINE;
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::witness::WitnessReport;
@@ -12,8 +12,8 @@ use splitbrain_systems::definitions::signal::line_shape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// A sighting, or `None` for the end of the program.
-type Entry = Option<Sighting>;
+/// An observation, or `None` for the end of the program.
+type Entry = Option<Observation>;
 
 #[derive(Debug, Default)]
 struct Host {
@@ -108,30 +108,30 @@ impl Recording {
             }
             Body::Fault(_) => _ = self.first_fault.get_or_insert(now),
             Body::Heal(step) if event.kind == Kind::Ok && step.ends_fault() => self.healed = now,
-            Body::Surveyed { host, sighting } => self.add(*host, (**sighting).clone()),
+            Body::Surveyed { host, observation } => self.add(*host, (**observation).clone()),
             _ => {}
         }
     }
 
-    fn add(&mut self, name: Name, sighting: Sighting) {
+    fn add(&mut self, name: Name, observation: Observation) {
         let Some(host) = self.hosts.get_mut(&name).filter(|host| host.is_running) else {
             return;
         };
-        let entry = match sighting {
-            Sighting::Line(line) if line == UNIT_ENDED_LINE => None,
-            Sighting::Line(line) => {
+        let entry = match observation {
+            Observation::Line(line) if line == UNIT_ENDED_LINE => None,
+            Observation::Line(line) => {
                 let line = without_name(line, name);
                 if host.shapes.insert(line_shape(&line)) {
                     host.changed = self.now;
                 }
-                Some(Sighting::Line(line))
+                Some(Observation::Line(line))
             }
-            Sighting::Field { ref url, ref value, .. } => {
+            Observation::Field { ref url, ref value, .. } => {
                 if url.starts_with(probe::SCHEME) {
                     host.facts.insert(url.clone(), value.clone());
                     host.changed = self.now;
                 }
-                Some(sighting)
+                Some(observation)
             }
         };
         self.entries.push((self.now, name, entry));
@@ -172,7 +172,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the time of the first fault, or [`Nanos::MAX`].
-    pub fn calm_until(self) -> Nanos {
+    pub fn fault_free_until(self) -> Nanos {
         self.recording.first_fault.unwrap_or(Nanos::MAX)
     }
 
@@ -186,7 +186,7 @@ impl<'a> View<'a> {
 
     pub fn lines(self) -> impl Iterator<Item = (Nanos, Name, &'a str)> {
         self.entries().filter_map(|(time, host, entry)| match entry {
-            Some(Sighting::Line(line)) => Some((*time, *host, line.as_str())),
+            Some(Observation::Line(line)) => Some((*time, *host, line.as_str())),
             _ => None,
         })
     }
@@ -202,7 +202,7 @@ impl<'a> View<'a> {
         self.hosts.iter().all(|host| {
             let own = self.entries().rev().filter(|(_, other, _)| other == host);
             let mut since_start = own.map_while(|(.., entry)| entry.as_ref());
-            let newest = since_start.find(|seen| matches!(seen, Sighting::Field { url, .. } if url == page));
+            let newest = since_start.find(|seen| matches!(seen, Observation::Field { url, .. } if url == page));
             newest.is_some_and(|seen| !seen.text().is_empty() || !page.starts_with(probe::SCHEME))
         })
     }
@@ -210,15 +210,19 @@ impl<'a> View<'a> {
     /// Returns the lines and the pages of a period, in which at most the fault of `episode` happens.
     pub fn survey(self, period: Range<Nanos>, episode: Option<&Episode>) -> Survey {
         let mut survey = Survey {
-            sightings: self.hosts.iter().map(|host| (*host, Vec::new())).collect(),
+            observations: self.hosts.iter().map(|host| (*host, Vec::new())).collect(),
             fault: episode.map(|episode| (episode.start, episode.leader)),
             healed: episode.map(|episode| episode.healed),
             exited: None,
         };
         for (time, host, entry) in self.entries().filter(|(time, ..)| period.contains(time)) {
             match entry {
-                Some(Sighting::Field { url, .. }) if url.starts_with(probe::SCHEME) => {}
-                Some(seen) => survey.sightings.entry(*host).or_default().push((*time, seen.clone())),
+                Some(Observation::Field { url, .. }) if url.starts_with(probe::SCHEME) => {}
+                Some(seen) => survey
+                    .observations
+                    .entry(*host)
+                    .or_default()
+                    .push((*time, seen.clone())),
                 None if survey
                     .fault
                     .is_some_and(|(start, leader)| start < *time && leader == *host) =>

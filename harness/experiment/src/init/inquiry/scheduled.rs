@@ -9,7 +9,7 @@ use super::wording::phrases::Phrase;
 use super::wording::words::{self, Rank};
 use regex::Regex;
 use splitbrain_core::calendar::TickStep;
-use splitbrain_core::deploy::Sighting;
+use splitbrain_core::deploy::Observation;
 use splitbrain_core::shape::has_key_group;
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Body, Event, Name, Nanos};
@@ -65,8 +65,8 @@ impl TickSurvey {
                     _ => {}
                 }
             }
-            Body::Surveyed { host, sighting } => {
-                if let (Sighting::Line(text), Some(delay)) = (&**sighting, delay) {
+            Body::Surveyed { host, observation } => {
+                if let (Observation::Line(text), Some(delay)) = (&**observation, delay) {
                     let (host, text, tick) = (*host, text.clone(), self.ticks.len() - 1);
                     self.lines.push(Line {
                         host,

@@ -2,7 +2,7 @@
 use super::recording::View;
 use super::wording::known::{self, KnownLines};
 use super::wording::words::{Rank, rank_election};
-use splitbrain_core::deploy::{Observe, Selector, Sighting, SignalKey, has_group};
+use splitbrain_core::deploy::{Observation, Observe, Selector, SignalKey, has_group};
 use splitbrain_core::turns::WorkShape;
 use splitbrain_core::writes::WritePatterns;
 use splitbrain_core::{Name, Nanos};
@@ -29,7 +29,7 @@ pub struct Signal {
     /// How the replicas share the work, if they have no leader.
     pub way: Option<Way>,
     pub(super) rank: Rank,
-    /// Page, place and value of the sightings that show a leader. Without them, the lines show it.
+    /// Page, place and value of the observations that show a leader. Without them, the lines show it.
     pub field: Option<(String, Selector, String)>,
 }
 
@@ -217,8 +217,8 @@ impl Signal {
         let has_keys = self.has_keys();
         for &(time, host, ref entry) in view.entries() {
             let line = match entry {
-                Some(Sighting::Line(line)) => line,
-                Some(Sighting::Field { .. }) => continue,
+                Some(Observation::Line(line)) => line,
+                Some(Observation::Field { .. }) => continue,
                 None => {
                     replay.end(host, None, time);
                     continue;
@@ -246,11 +246,11 @@ impl Signal {
 fn replay_field(field: &(String, Selector, String), has_keys: bool, view: View, replay: &mut Replay) {
     for &(time, host, ref entry) in view.entries() {
         match entry {
-            Some(Sighting::Field { url, place, .. }) if (url, place) != (&field.0, &field.1) => {}
-            Some(Sighting::Field { value, .. }) if has_keys => replay.lead_only(host, value.lines().skip(1), time),
-            Some(Sighting::Field { value, .. }) if *value == field.2 => replay.begin(host, "", time),
-            Some(Sighting::Field { .. }) | None => replay.end(host, None, time),
-            Some(Sighting::Line(_)) => {}
+            Some(Observation::Field { url, place, .. }) if (url, place) != (&field.0, &field.1) => {}
+            Some(Observation::Field { value, .. }) if has_keys => replay.lead_only(host, value.lines().skip(1), time),
+            Some(Observation::Field { value, .. }) if *value == field.2 => replay.begin(host, "", time),
+            Some(Observation::Field { .. }) | None => replay.end(host, None, time),
+            Some(Observation::Line(_)) => {}
         }
     }
 }

@@ -4,34 +4,34 @@ use super::ranking;
 use super::signal::Signal;
 use super::step_down::step_down;
 use super::survey::Survey;
-use splitbrain_core::deploy::{Observe, Selector, Sighting};
+use splitbrain_core::deploy::{Observation, Observe, Selector};
 use splitbrain_core::{Name, Nanos};
 
-/// Creates a survey in which `c1` has a fault at 10 s. Each entry has a time in seconds, a host and a sighting.
-fn survey(entries: impl IntoIterator<Item = (u64, &'static str, Sighting)>) -> Survey {
+/// Creates a survey in which `c1` has a fault at 10 s. Each entry has a time in seconds, a host and an observation.
+fn survey(entries: impl IntoIterator<Item = (u64, &'static str, Observation)>) -> Survey {
     let name = |text: &str| text.parse::<Name>().unwrap();
     let mut survey = Survey {
         fault: Some((Nanos::secs(10), name("c1"))),
         ..Survey::default()
     };
     let started = ["c1", "c2", "c3"].map(|host| (0, host, line("INFO waiting for the lease")));
-    for (time, host, sighting) in started.into_iter().chain(entries) {
-        (survey.sightings.entry(name(host)).or_default()).push((Nanos::secs(time), sighting));
+    for (time, host, observation) in started.into_iter().chain(entries) {
+        (survey.observations.entry(name(host)).or_default()).push((Nanos::secs(time), observation));
     }
     survey
 }
 
-fn line(text: &str) -> Sighting {
-    Sighting::Line(format!("2026-01-02 03:04:05,678 {text}"))
+fn line(text: &str) -> Observation {
+    Observation::Line(format!("2026-01-02 03:04:05,678 {text}"))
 }
 
-fn field(pointer: &str, value: &str) -> Sighting {
+fn field(pointer: &str, value: &str) -> Observation {
     let place = Selector {
         pointer: Some(pointer.into()),
         ..Selector::default()
     };
     let (url, value) = ("http://{ip}:80/".to_string(), value.to_string());
-    Sighting::Field { url, place, value }
+    Observation::Field { url, place, value }
 }
 
 fn table(text: &str) -> Observe {

@@ -30,7 +30,7 @@ const QUIET_FOR_TURNS: Nanos = Nanos::secs(5);
 const QUIET_FOR_ANY: Nanos = Nanos::secs(10);
 const QUIET_FOR_NONE: Nanos = Nanos::secs(20);
 /// Time without a fault with which the proof begins.
-const CALM: Nanos = Nanos::secs(3);
+const FAULT_FREE: Nanos = Nanos::secs(3);
 /// Time that an old leader gets to show its step-down, and that a better signal gets to move after a worse one.
 const LATE: Nanos = Nanos::secs(10);
 /// Number of hosts that may turn out not to lead.
@@ -76,7 +76,7 @@ enum Task {
     Outage,
     /// Restarts a host, to clear or to show its state.
     Restart(Name),
-    /// Fixes the signals, and waits for [`CALM`].
+    /// Fixes the signals, and waits for [`FAULT_FREE`].
     BeginProof,
 }
 
@@ -338,10 +338,12 @@ impl Trial {
     /// Returns the host that the best signal shows. A lock that is released must have been taken just now.
     fn await_leader(&mut self, view: View, setting: &Setting) -> Option<Name> {
         let (best, waited) = (self.signals.first()?, view.now() - self.since);
-        let is_calm_over = self.proof_start.is_none_or(|start| view.now() > start + CALM);
+        let is_fault_free_over = self.proof_start.is_none_or(|start| view.now() > start + FAULT_FREE);
         let timeline = Timeline::new(best, view);
         let is_fresh = |start: Nanos| !best.is_released || view.now() < start + Nanos::millis(350) || waited > LATE;
-        let leader = timeline.leader().filter(|reign| is_calm_over && is_fresh(reign.start));
+        let leader = timeline
+            .leader()
+            .filter(|reign| is_fault_free_over && is_fresh(reign.start));
         let leader = leader.map(|reign| reign.host);
         if leader.is_none() && waited > setting.patience {
             let why = "no host showed it after the faults were healed".to_string();

@@ -2,7 +2,7 @@
 use super::recording::Recording;
 use super::services::services;
 use super::{Finding, Inquiry, Member, Setting, Step};
-use splitbrain_core::deploy::Sighting;
+use splitbrain_core::deploy::Observation;
 use splitbrain_core::event::{FaultStep, Process};
 use splitbrain_core::{Action, Body, Event, FaultKind, Kind, Name, Nanos};
 use splitbrain_systems::definitions::probe::{self, Fact};
@@ -93,8 +93,8 @@ impl Model {
                 .replace("{id}", &format!("7f{:x}", self.tick * 7919 % 65521))
         );
         if !text.is_empty() {
-            let (host, sighting) = (name(host), Box::new(Sighting::Line(line)));
-            self.send(Body::Surveyed { host, sighting });
+            let (host, observation) = (name(host), Box::new(Observation::Line(line)));
+            self.send(Body::Surveyed { host, observation });
         }
     }
 
@@ -439,8 +439,8 @@ fn a_proxy_shows_the_identity_of_a_member_or_has_a_telling_name() {
         ];
         for (fact, value) in facts.into_iter().take(if identity.is_empty() { 1 } else { 3 }) {
             let (url, place, value) = (postgres.url(fact), Default::default(), value.into());
-            let sighting = Box::new(Sighting::Field { url, place, value });
-            recording.apply_event(&event(0, Body::Surveyed { host, sighting }));
+            let observation = Box::new(Observation::Field { url, place, value });
+            recording.apply_event(&event(0, Body::Surveyed { host, observation }));
         }
         let (name, image, start) = (name.into(), image.into(), String::new());
         Member {

@@ -14,17 +14,17 @@ use splitbrain_core::Nanos;
 /// The grants of a lock for the start of each replica are closer together than this.
 const MIN_SPAN: Nanos = Nanos::millis(1900);
 
-fn calm_grants<'a>(lock: &Lock, view: View<'a>) -> Vec<&'a Grant> {
-    let is_calm = |it: &&Grant| lock.keys.contains(&it.key) && it.start.1 < view.calm_until();
-    view.grants().filter(is_calm).collect()
+fn fault_free_grants<'a>(lock: &Lock, view: View<'a>) -> Vec<&'a Grant> {
+    let is_fault_free = |it: &&Grant| lock.keys.contains(&it.key) && it.start.1 < view.fault_free_until();
+    view.grants().filter(is_fault_free).collect()
 }
 
 /// Returns `true` if `signal` still shows a leader, although its lock has ended without a fault.
 pub(super) fn lacks_release(signal: &Signal, view: View) -> bool {
     let is_plain = signal.observe.elected.is_some() && !signal.is_released && !signal.has_keys();
     let grants = signal.lock.iter().filter(|_| is_plain);
-    let newest = grants.flat_map(|lock| calm_grants(lock, view)).last();
-    newest.is_some_and(|grant| grant.end < view.calm_until())
+    let newest = grants.flat_map(|lock| fault_free_grants(lock, view)).last();
+    newest.is_some_and(|grant| grant.end < view.fault_free_until())
 }
 
 /// Returns the grants without a fault, if they can be those of a job whose lock stays until it expires: the words of
@@ -32,17 +32,17 @@ pub(super) fn lacks_release(signal: &Signal, view: View) -> bool {
 pub(super) fn unrenewed_grants(signal: &Signal, view: View) -> Option<usize> {
     let is_plain = signal.rank < Rank::Stated && !signal.is_released && !signal.has_keys();
     let lock = signal.lock.as_ref().filter(|_| is_plain)?;
-    let (grants, ttl) = (calm_grants(lock, view), lock.ttl?);
+    let (grants, ttl) = (fault_free_grants(lock, view), lock.ttl?);
     let is_renewed = |it: &&Grant| it.end.min(view.now()) > it.start.1 + ttl + TOLERANCE;
     (!grants.iter().any(is_renewed)).then_some(grants.len())
 }
 
 /// Returns `plain` with the line that ends each job, if its lock is taken for each job.
 pub(super) fn with_release(plain: &Signal, view: View, statements: &Statements) -> Option<Signal> {
-    let grants = calm_grants(&lock_of(plain, view)?, view);
+    let grants = fault_free_grants(&lock_of(plain, view)?, view);
     let (first, last) = (grants.first()?, grants.last()?);
     let mut starts = Timeline::new(plain, view).matches(plain.observe.elected.as_ref()?);
-    starts.retain(|(time, _)| *time < view.calm_until());
+    starts.retain(|(time, _)| *time < view.fault_free_until());
     if last.start.1 < first.start.1 + MIN_SPAN || starts.len() != grants.len() {
         return None;
     }
@@ -53,12 +53,16 @@ pub(super) fn with_release(plain: &Signal, view: View, statements: &Statements) 
         };
         let timeline = Timeline::new(&signal, view);
         let ends = timeline.matches(&pattern).into_iter();
-        let ends = ends.filter(|(time, _)| *time < view.calm_until()).count();
+        let ends = ends.filter(|(time, _)| *time < view.fault_free_until()).count();
         let reigns = timeline.reigns.get(..starts.len())?;
         let is_in_time = |pair: &[Reign]| pair[0].end < pair[1].start + TOLERANCE;
         let fits = reigns.windows(2).all(is_in_time)
-            && reigns.iter().all(|reign| reign.start < view.calm_until())
-            && ends == reigns.iter().filter(|reign| reign.end < view.calm_until()).count();
+            && reigns.iter().all(|reign| reign.start < view.fault_free_until())
+            && ends
+                == reigns
+                    .iter()
+                    .filter(|reign| reign.end < view.fault_free_until())
+                    .count();
         let order = (words::rank_step_down(&pattern) >= Rank::Stated, reigns[0].end);
         fits.then_some((order, signal.clone()))
     };

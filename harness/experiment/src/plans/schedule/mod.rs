@@ -109,8 +109,8 @@ impl Schedule {
                 .filter_map(|it| self.nearest(it.from - 1, Side::Before))
                 .find(|tick| *tick > now + DAY);
         }
-        let is_calm = |time: &i64| self.changes(*time - DAY).all(|it| it.from > *time + 14 * DAY);
-        let is_plain = |day: &i64| self.local(*day).weekday() == Weekday::Tuesday && is_calm(day);
+        let is_fault_free = |time: &i64| self.changes(*time - DAY).all(|it| it.from > *time + 14 * DAY);
+        let is_plain = |day: &i64| self.local(*day).weekday() == Weekday::Tuesday && is_fault_free(day);
         let first_since = |day| self.after(self.local(day).start_of_day().ok()?.timestamp().as_second() - 1);
         let tuesday = (2..366).map(|days| now + days * DAY).find(is_plain)?;
         let is_shared = |tick: &i64| self.expression.rival_has_day(self.local(*tick).date());
@@ -119,7 +119,9 @@ impl Schedule {
             return Some(first);
         }
         let mut later = (1..366).filter_map(|days| first_since(tuesday + days * DAY));
-        later.find(|tick| !is_shared(tick) && is_calm(tick)).or(Some(first))
+        later
+            .find(|tick| !is_shared(tick) && is_fault_free(tick))
+            .or(Some(first))
     }
 
     /// Describes the tick at `due`, which follows that at `previous`.

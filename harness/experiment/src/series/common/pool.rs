@@ -64,7 +64,7 @@ pub enum Purpose {
     Row {
         index: usize,
         scenario: String,
-        is_calm: bool,
+        is_fault_free: bool,
         /// Whether its first finding is reported before the run ends.
         has_previews: bool,
     },
@@ -153,12 +153,12 @@ impl Queue for Supply<'_, '_, '_, '_> {
             return None;
         }
         let ((max_delay, interval), proofs) = (self.supplier.peek(&self.pool)?, hosts.accelerator.proofs());
-        let calm = proofs.active.iter().filter(|(start, _)| start.elapsed() > START);
+        let fault_free = proofs.active.iter().filter(|(start, _)| start.elapsed() > START);
         Some(match runs.max_jobs() {
             Some(jobs) => Room::Among(jobs + proofs.waiting),
             None => Room::ByLoad(Demand {
                 usual: runs.jobs,
-                idle: proofs.waiting + calm.count().min(runs.jobs),
+                idle: proofs.waiting + fault_free.count().min(runs.jobs),
                 other_load: self.other_load,
                 max_delay: max_delay.min(hosts.setting.header.max_scheduling_delay()),
                 interval,
@@ -217,18 +217,18 @@ pub fn run_on_hosts(
         other_load,
     };
     let most = schedule(&mut queue, &runs.harness.cancellation, |(plan, purpose), stop| {
-        let (scenario, is_calm, has_previews) = match purpose {
+        let (scenario, is_fault_free, has_previews) = match purpose {
             Purpose::Row {
                 scenario,
-                is_calm,
+                is_fault_free,
                 has_previews,
                 ..
-            } => (scenario.as_str(), *is_calm, *has_previews),
+            } => (scenario.as_str(), *is_fault_free, *has_previews),
             _ => ("", false, false),
         };
         let labelled = |run: FinishedRun| FinishedRun {
             scenario: scenario.into(),
-            is_calm,
+            is_fault_free,
             ..run
         };
         let announce: Viewer = &|preview| accelerator.announce_first(scenario, preview);

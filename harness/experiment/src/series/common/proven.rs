@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 pub struct Reason {
     /// Empty unless the run is one row.
     scenario: String,
-    is_calm: bool,
+    is_fault_free: bool,
     pub causes: Vec<String>,
 }
 
@@ -21,7 +21,7 @@ impl Reason {
     pub fn of(run: &FinishedRun) -> Reason {
         Reason {
             scenario: run.scenario.clone(),
-            is_calm: run.is_calm,
+            is_fault_free: run.is_fault_free,
             causes: run.causes(),
         }
     }
@@ -50,8 +50,11 @@ impl Proven {
 
     /// Returns `true` if a proof of `claim` would count for a run that has `kind` for `reason`.
     pub fn serves(&self, (shown, why): &Claim, kind: &FindingKind, reason: &Reason) -> bool {
-        let is_related =
-            || why.is_calm || why.scenario == reason.scenario || why.causes.iter().any(|it| reason.causes.contains(it));
+        let is_related = || {
+            why.is_fault_free
+                || why.scenario == reason.scenario
+                || why.causes.iter().any(|it| reason.causes.contains(it))
+        };
         shown == kind && (kind.severity < self.fails_from || reason.scenario.is_empty() || is_related())
     }
 
@@ -72,7 +75,7 @@ mod tests {
     fn a_proof_counts_for_another_row_only_with_a_common_cause_or_without_a_fault() {
         let reason = |scenario: &str, causes: &[&str]| Reason {
             scenario: scenario.into(),
-            is_calm: scenario == "no-fault",
+            is_fault_free: scenario == "no-fault",
             causes: Vec::from_iter(causes.iter().map(|it| it.to_string())),
         };
         let counts = |severity, fails_from, shown: Reason, other: Reason| {

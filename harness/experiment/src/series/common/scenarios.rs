@@ -135,14 +135,14 @@ impl Setting {
     /// Returns the plan that runs `cases` one after the other, with their usual times.
     pub fn plan_of(&self, cases: &[&Case], seed: u64) -> Result<Plan, Error> {
         let (mut script, mut rng) = (Vec::new(), seed::rng_for_label(seed, "scenario"));
-        let (invalid, mut calm) = (|why: ScenarioError| Error::usage_error(why.to_string()), Nanos::ZERO);
+        let (invalid, mut fault_free) = (|why: ScenarioError| Error::usage_error(why.to_string()), Nanos::ZERO);
         let mut early = Vec::new();
         for case in cases {
             let faults = case.usual_script(&self.stage, &mut rng).map_err(invalid)?;
             let first = append(&mut script, vec![faults], &mut rng);
             let last = script.last().and_then(|fault| fault.episode).map_or(0, u32::from);
             early.extend((first..=last).filter(|_| case.scenario.ends_early));
-            calm += case
+            fault_free += case
                 .time_without_faults(&self.stage)
                 .map_err(invalid)?
                 .unwrap_or_default();
@@ -181,7 +181,7 @@ impl Setting {
             deploy.tick_at = tick.map(|time| first.unwrap_or_default() + time).or(deploy.tick_at);
             deploy.time_change = case.scenario.time_change.or(deploy.time_change);
         }
-        plan.time_limit += calm;
+        plan.time_limit += fault_free;
         plan.seed = Some(seed);
         (plan.deploy.promises).extend(
             cases

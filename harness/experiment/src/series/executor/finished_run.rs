@@ -76,7 +76,7 @@ pub struct FinishedRun {
     /// The row of a scorecard that the run is for. It is empty for a run of several rows, or of none.
     pub scenario: String,
     /// Whether this is the row without faults.
-    pub is_calm: bool,
+    pub is_fault_free: bool,
 }
 
 impl FinishedRun {
@@ -133,7 +133,7 @@ impl FinishedRun {
             before_faults: Vec::new(),
             steps: Learned::default(),
             scenario: String::new(),
-            is_calm: false,
+            is_fault_free: false,
             effects: BTreeMap::new(),
             crashes: Vec::new(),
             folder: None,
@@ -234,7 +234,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         reading,
         steps: Learned::of(&judged.history.header, &judged.history.events),
         scenario: String::new(),
-        is_calm: false,
+        is_fault_free: false,
         speed: SpeedLog::of(&judged.history.events),
         unconfirmed: Vec::new(),
         was_cut_short: history.events.iter().any(|it| matches!(it.body, Body::Aborted { .. })),

@@ -36,20 +36,21 @@ impl RunExecutor<'_> {
         if obstacle(&attempt).is_none() || (is_first && attempt.is_err()) {
             return attempt;
         }
-        let calm = Plan {
+        let fault_free = Plan {
             time_limit: Nanos::secs(1),
             faults: Faults::default(),
             script: Vec::new(),
             check_standbys: None,
             ..plan.clone()
         };
-        let cause = match (obstacle(&self.execute_on_hosts(&calm, stop, None)), &self.restore) {
+        let cause = match (obstacle(&self.execute_on_hosts(&fault_free, stop, None)), &self.restore) {
             (None, _) => None,
             (Some(why), None) => Some(format!("{why}; repair it, or let restore in [deploy] do so")),
             (Some(why), Some(command)) => {
                 self.harness.report(Progress::Restoring { why: &why });
                 let after = |why| format!("also after the command restore, {why}");
-                (restore(command).err()).or_else(|| obstacle(&self.execute_on_hosts(&calm, stop, None)).map(after))
+                (restore(command).err())
+                    .or_else(|| obstacle(&self.execute_on_hosts(&fault_free, stop, None)).map(after))
             }
         };
         match cause {

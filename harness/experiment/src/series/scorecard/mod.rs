@@ -44,7 +44,7 @@ use splitbrain_search::{Finding, FindingKind};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use steps::{Steps, TEACHERS};
+use steps::{LEARNING_SCENARIOS, Steps};
 
 /// Number of rows at the start whose findings are reported before their runs end. This costs processor time.
 const FIRST_ROWS: usize = 4;
@@ -65,7 +65,7 @@ impl Entry {
     /// `why` is the summary for as long as the row has no run.
     fn new(name: &str, scenario: &Scenario, case: Option<Case>, why: String) -> Entry {
         let mut row = Row::default();
-        (row.is_calm, row.is_pending) = (scenario.is_calm(), case.is_some());
+        (row.is_fault_free, row.is_pending) = (scenario.is_fault_free(), case.is_some());
         (row.scenario, row.incident, row.summary) = (name.into(), scenario.incident.clone(), why);
         Entry {
             row,
@@ -92,7 +92,7 @@ pub struct Card<'a> {
     /// `None` unless the scorecard learns the steps.
     steps: Option<Steps>,
     /// Kinds of finding that need no fault.
-    calm: Vec<FindingKind>,
+    fault_free: Vec<FindingKind>,
     /// Entries whose newest result is not reported yet.
     news: BTreeSet<usize>,
     /// Value of `--scenario` for each run, by its seed.
@@ -196,23 +196,29 @@ impl<'a> Card<'a> {
             }
         }
         let is_selected = |row: &str| names.is_none_or(|names| names.iter().any(|name| selects(name, row)));
-        let (calm, mut others): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|it| it.row.is_calm);
-        let is_teacher = |entry: &Entry| TEACHERS.contains(&entry.row.scenario.as_str());
-        others.retain(|it| is_selected(&it.row.scenario) || (steps.is_some() && is_teacher(it)));
-        // The first shard has the steps, so it needs their teachers.
+        let (fault_free, mut others): (Vec<Entry>, Vec<Entry>) =
+            entries.into_iter().partition(|it| it.row.is_fault_free);
+        let is_learning_scenario = |entry: &Entry| LEARNING_SCENARIOS.contains(&entry.row.scenario.as_str());
+        others.retain(|it| is_selected(&it.row.scenario) || (steps.is_some() && is_learning_scenario(it)));
+        // The first shard has the steps, so it needs their learning scenarios.
         let has_steps = setting.header.plan.obstacle_to_steps().is_none();
-        let own = (others.into_iter().enumerate())
-            .filter(|(index, entry)| shard.contains(if has_steps && is_teacher(entry) { 0 } else { *index }));
+        let own = (others.into_iter().enumerate()).filter(|(index, entry)| {
+            shard.contains(if has_steps && is_learning_scenario(entry) {
+                0
+            } else {
+                *index
+            })
+        });
         let mut card = Card {
             options,
             name: setting.header.plan.name.clone(),
             seed: setting.header.seed,
             fails_from,
-            entries: calm.into_iter().chain(own.map(|(_, entry)| entry)).collect(),
+            entries: fault_free.into_iter().chain(own.map(|(_, entry)| entry)).collect(),
             waiting: VecDeque::new(),
             prologue: None,
             steps,
-            calm: Vec::new(),
+            fault_free: Vec::new(),
             news: BTreeSet::new(),
             names: BTreeMap::new(),
             is_fast,
@@ -228,7 +234,7 @@ impl<'a> Card<'a> {
         let mut order = Vec::from_iter(0..card.entries.len());
         order.sort_by_key(|index| {
             let scenario = card.entries[*index].case.as_ref().map(|case| &case.scenario);
-            scenario.map(|it| (!it.is_calm(), it.rank.unwrap_or(u32::MAX), it.deep))
+            scenario.map(|it| (!it.is_fault_free(), it.rank.unwrap_or(u32::MAX), it.deep))
         });
         for &index in (0..options.rounds).flat_map(|_| &order) {
             card.queue_after(index, RowFact::Round, setting);
@@ -266,8 +272,8 @@ impl<'a> Card<'a> {
     }
 
     /// Returns `true` for the row without faults.
-    pub fn is_calm(&self, index: usize) -> bool {
-        self.entries[index].row.is_calm
+    pub fn is_fault_free(&self, index: usize) -> bool {
+        self.entries[index].row.is_fault_free
     }
 
     /// Returns the rows that run first.
@@ -301,16 +307,19 @@ impl<'a> Card<'a> {
 
     /// Returns `true` while the run without faults can still end the scorecard.
     pub fn may_become_void(&self) -> bool {
-        let is_open = |it: &Entry| it.row.is_calm && it.case.is_some() && it.row.runs == 0;
+        let is_open = |it: &Entry| it.row.is_fault_free && it.case.is_some() && it.row.runs == 0;
         self.ends_if_void && self.options.baseline.is_empty() && self.entries.iter().any(is_open)
     }
 
     /// Ends the scorecard if the system fails without a fault, because the other rows would then be unknown. Returns
     /// whether it has ended.
     pub fn end_if_void(&mut self) -> bool {
-        let calm = self.entries.iter().position(|it| it.row.is_calm && it.row.runs > 0);
-        let calm = calm.filter(|_| self.ends_if_void && self.options.baseline.is_empty());
-        match calm.and_then(|index| rows::decisive(&self.entries[index].attempts, self.charges(index))) {
+        let fault_free = self
+            .entries
+            .iter()
+            .position(|it| it.row.is_fault_free && it.row.runs > 0);
+        let fault_free = fault_free.filter(|_| self.ends_if_void && self.options.baseline.is_empty());
+        match fault_free.and_then(|index| rows::decisive(&self.entries[index].attempts, self.charges(index))) {
             Some((_, Standing::Violation)) => self.end_early("fix no-fault first, or add --keep-going"),
             Some((_, Standing::Leaderless)) => self.end_early("no-fault has no verdict; --keep-going runs them"),
             _ => return false,
@@ -351,10 +360,10 @@ impl<'a> Card<'a> {
 
     fn charges(&self, index: usize) -> Charges<'_> {
         Charges {
-            calm: if self.entries[index].row.is_calm {
+            fault_free: if self.entries[index].row.is_fault_free {
                 &[]
             } else {
-                &self.calm
+                &self.fault_free
             },
             fails_from: self.fails_from,
         }
@@ -381,7 +390,7 @@ impl<'a> Card<'a> {
         if plan.environment == Environment::Local && run.has_left_setup {
             self.local_start = Some(run.speed.real_setup.min(self.local_start.unwrap_or(Nanos::MAX)));
         }
-        if self.entries[index].row.is_calm {
+        if self.entries[index].row.is_fault_free {
             self.drop_unused_protocols(&run.steps);
         }
         if self.teaches(index) {
@@ -402,14 +411,14 @@ impl<'a> Card<'a> {
         attempt.measure(run, &mut entry.row);
         self.is_fast &= run.speed.obstacle.is_none();
         entry.row.speed = self.is_fast.then(|| run.speed.mean().round() as u32);
-        if entry.row.is_calm {
+        if entry.row.is_fault_free {
             let is_known = |it: &Finding| attempt.findings.iter().any(|own| own.kind == it.kind);
             (entry.attempts).retain(|it| !(it.is_foreign && it.findings.iter().all(is_known)));
-            self.calm
+            self.fault_free
                 .extend(attempt.findings.iter().map(|found| found.kind.clone()));
             // The checkers accuse nobody of a leader that is lost without a fault, and neither may the other rows.
             if run.lacks_leader && run.has_left_setup && !run.was_overloaded {
-                self.calm.push(FindingKind {
+                self.fault_free.push(FindingKind {
                     severity: Severity::Violation,
                     checker: Guarantee::Recovery.name().into(),
                     brief: false,
@@ -438,17 +447,21 @@ impl<'a> Card<'a> {
 
     /// Moves what `run` has shown before its first fault to the row without faults. Returns `true` if it is new there.
     fn charge_early_findings(&mut self, index: usize, attempt: &mut Attempt, run: &FinishedRun) -> bool {
-        let calm = self.entries.iter().position(|it| it.row.is_calm && it.case.is_some());
-        let Some(calm) = calm.filter(|calm| *calm != index) else {
+        let fault_free = self
+            .entries
+            .iter()
+            .position(|it| it.row.is_fault_free && it.case.is_some());
+        let Some(fault_free) = fault_free.filter(|fault_free| *fault_free != index) else {
             return false;
         };
         let is_new = |early: &Attempt| early.findings.iter().any(|it| self.charges(index).includes(&it.kind));
         let Some(early) = attempt.split_off_early(run).filter(is_new) else {
             return false;
         };
-        self.calm.extend(early.findings.iter().map(|it| it.kind.clone()));
-        self.news.extend((self.entries[calm].row.runs > 0).then_some(calm));
-        self.entries[calm].attempts.push(early);
+        self.fault_free.extend(early.findings.iter().map(|it| it.kind.clone()));
+        self.news
+            .extend((self.entries[fault_free].row.runs > 0).then_some(fault_free));
+        self.entries[fault_free].attempts.push(early);
         true
     }
 
@@ -469,10 +482,11 @@ impl<'a> Card<'a> {
 
     /// Returns the rows that have got a result since the last call. A finding waits for the run without faults.
     pub fn take_news(&mut self) -> Vec<Row> {
-        let awaits_calm = (self.entries.iter()).any(|it| it.row.is_calm && it.row.is_pending && it.row.runs == 0);
+        let awaits_fault_free =
+            (self.entries.iter()).any(|it| it.row.is_fault_free && it.row.is_pending && it.row.runs == 0);
         let has_findings = |index: &usize| self.entries[*index].attempts.iter().any(|it| !it.findings.is_empty());
         let (later, now): (BTreeSet<usize>, _) =
-            (self.news.iter()).partition(|index| awaits_calm && has_findings(index));
+            (self.news.iter()).partition(|index| awaits_fault_free && has_findings(index));
         self.news = later;
         let rows = now.into_iter().map(|index| (index, self.row(index)));
         let own = rows.filter(|(index, row)| self.entries[*index].has_own_row(row));
@@ -503,7 +517,7 @@ impl<'a> Card<'a> {
     }
 
     fn is_new(&self, plan: &Plan, row: &Row, kind: &FindingKind) -> bool {
-        match row.is_calm {
+        match row.is_fault_free {
             true => !self.options.baseline.knows_without_faults(plan, &row.scenario, kind),
             false => !self.options.baseline.knows_in_scenario(plan, &row.scenario, kind),
         }

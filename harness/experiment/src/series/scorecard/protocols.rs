@@ -14,16 +14,16 @@ fn needed_protocols(plan: &Plan) -> Option<(&'static [WriteProtocol], &'static s
 }
 
 impl Card<'_> {
-    /// `calm` has the requests of the run without faults. A row that the user has named runs in any case.
-    pub(super) fn drop_unused_protocols(&mut self, calm: &Learned) {
+    /// `fault_free` has the requests of the run without faults. A row that the user has named runs in any case.
+    pub(super) fn drop_unused_protocols(&mut self, fault_free: &Learned) {
         let has_names = (self.options.selected.as_ref()).is_some_and(|names| names.iter().all(|it| it != "all"));
-        if has_names || calm.protocols.is_empty() || !calm.unread.is_empty() {
+        if has_names || fault_free.protocols.is_empty() || !fault_free.unread.is_empty() {
             return;
         }
         self.waiting.retain(|(index, plan)| {
             let entry = &mut self.entries[*index];
             let is_unused =
-                |(needed, _): &(&[WriteProtocol], &str)| needed.iter().all(|it| !calm.protocols.contains(it));
+                |(needed, _): &(&[WriteProtocol], &str)| needed.iter().all(|it| !fault_free.protocols.contains(it));
             let Some((_, names)) = needed_protocols(plan).filter(is_unused).filter(|_| entry.row.runs == 0) else {
                 return true;
             };

@@ -34,14 +34,15 @@ pub struct Attempt {
 #[derive(Clone, Copy)]
 pub struct Charges<'a> {
     /// What the system shows without any fault.
-    pub calm: &'a [FindingKind],
+    pub fault_free: &'a [FindingKind],
     pub fails_from: Severity,
 }
 
 impl Charges<'_> {
     /// A fault can excuse what is a violation without it, so the hazards of the same checker are not charged either.
     pub fn includes(&self, kind: &FindingKind) -> bool {
-        !(self.calm.iter()).any(|calm| calm.checker == kind.checker && calm.severity >= kind.severity)
+        !(self.fault_free.iter())
+            .any(|fault_free| fault_free.checker == kind.checker && fault_free.severity >= kind.severity)
     }
 }
 
@@ -125,8 +126,8 @@ impl Attempt {
 
     /// Returns the standing of the run, and its reason.
     pub fn judge(&self, charges: Charges) -> (Standing, String) {
-        let (own, calm): (Vec<_>, Vec<_>) = self.findings.iter().partition(|it| charges.includes(&it.kind));
-        let masking = calm.iter().find(|it| it.kind.severity >= charges.fails_from);
+        let (own, fault_free): (Vec<_>, Vec<_>) = self.findings.iter().partition(|it| charges.includes(&it.kind));
+        let masking = fault_free.iter().find(|it| it.kind.severity >= charges.fails_from);
         let unconfirmed = self.unconfirmed.iter().filter(|it| charges.includes(&it.kind));
         let proven = own.first().map(|it| it.kind.severity);
         if let Some(worst) = unconfirmed

@@ -165,7 +165,7 @@ impl Supplier for Scoring<'_> {
             [(index, _)] => Purpose::Row {
                 index,
                 scenario: self.card.scenario(index).into(),
-                is_calm: self.card.is_calm(index),
+                is_fault_free: self.card.is_fault_free(index),
                 has_previews: self.first_rows.contains(&index),
             },
             _ => Purpose::Group(members),

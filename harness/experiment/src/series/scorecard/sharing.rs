@@ -79,7 +79,7 @@ impl Card<'_> {
             Some(worst) => worst <= Standing::Survived,
             None => self.local_start.is_none(),
         };
-        is_plain && is_promising && !entry.row.is_calm && !self.teaches(index) && !entry.state.needs_own_cluster()
+        is_plain && is_promising && !entry.row.is_fault_free && !self.teaches(index) && !entry.state.needs_own_cluster()
     }
 
     /// Lets rows share a cluster in `local` if its start has turned out to be slow. `width` clusters stay busy.

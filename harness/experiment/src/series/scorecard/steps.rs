@@ -14,8 +14,8 @@ use splitbrain_core::FaultKind;
 use splitbrain_report::scorecard::{Row, RowResult, Scorecard, StepGrid, StepTrial};
 use splitbrain_search::scenario::trials::{STEPS, Trial, trials};
 
-/// The rows whose runs show the start, a calm time, a crash and a deployment.
-pub(super) const TEACHERS: [&str; 3] = ["no-fault", "leader-crashes", "leader-is-redeployed"];
+/// The rows whose runs show the start, a fault-free time, a crash and a deployment.
+pub(super) const LEARNING_SCENARIOS: [&str; 3] = ["no-fault", "leader-crashes", "leader-is-redeployed"];
 /// Most trials of a search, and of `--scenario steps`.
 const MAX_TRIALS: usize = 60;
 const NO_TIME: &str = "left for lack of time";
@@ -64,18 +64,20 @@ impl Entry {
 
 impl Card<'_> {
     pub(super) fn teaches(&self, index: usize) -> bool {
-        self.steps.is_some() && TEACHERS.contains(&self.entries[index].row.scenario.as_str())
+        self.steps.is_some() && LEARNING_SCENARIOS.contains(&self.entries[index].row.scenario.as_str())
     }
 
-    /// Queues the trials that the teachers have shown so far.
+    /// Queues the trials that the learning scenarios have shown so far.
     ///
     /// A leader shows its routine in each run, so its trials do not wait for the run without faults, which is the
-    /// longest teacher. The trials come before the other rows, unless a time limit could then cost one of these.
+    /// longest learning scenario. The trials come before the other rows, unless a time limit could then cost one of these.
     pub(super) fn queue_trials(&mut self, setting: &Setting) {
         let has_leaders = setting.header.plan.shape().has_leaders();
-        let is_awaited = |Entry { row, .. }: &Entry| row.is_pending && row.runs == 0 && !(row.is_calm && has_leaders);
-        let awaits_teacher = (0..self.entries.len()).any(|it| self.teaches(it) && is_awaited(&self.entries[it]));
-        let Some(steps) = self.steps.as_ref().filter(|_| !awaits_teacher) else {
+        let is_awaited =
+            |Entry { row, .. }: &Entry| row.is_pending && row.runs == 0 && !(row.is_fault_free && has_leaders);
+        let awaits_learning_scenario =
+            (0..self.entries.len()).any(|it| self.teaches(it) && is_awaited(&self.entries[it]));
+        let Some(steps) = self.steps.as_ref().filter(|_| !awaits_learning_scenario) else {
             return;
         };
         let (mut entries, mut skipped, all) = (Vec::new(), Vec::new(), trials(&steps.learned));

@@ -91,7 +91,7 @@ fn run(plan: &Plan, shows: Shows) -> FinishedRun {
 }
 
 /// Executes the scorecard of `leader-crashes`, whose runs show `series`. The run without faults ends last.
-fn scorecard(baseline: &str, series: &[Shows], calm: Shows) -> Scorecard {
+fn scorecard(baseline: &str, series: &[Shows], fault_free: Shows) -> Scorecard {
     let (harness, setting, plan, permission) = setting(PLAN);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, baseline).unwrap();
@@ -119,7 +119,7 @@ fn scorecard(baseline: &str, series: &[Shows], calm: Shows) -> Scorecard {
     card.record(
         without_faults.0,
         &without_faults.1,
-        &run(&without_faults.1, calm),
+        &run(&without_faults.1, fault_free),
         &setting,
     );
     assert!(
@@ -129,11 +129,11 @@ fn scorecard(baseline: &str, series: &[Shows], calm: Shows) -> Scorecard {
     card.finish(&plan)
 }
 
-const CALM: Shows = Shows::Failover(0.0);
+const FAULT_FREE: Shows = Shows::Failover(0.0);
 
 /// Returns the verdict, the runs and the failure of the row `leader-crashes`.
 fn score(baseline: &str, series: &[Shows]) -> (String, u32, bool) {
-    let row = scorecard(baseline, series, CALM).rows.remove(1);
+    let row = scorecard(baseline, series, FAULT_FREE).rows.remove(1);
     (row.verdict(), row.runs, row.fails)
 }
 
@@ -166,7 +166,7 @@ fn an_unconfirmed_hazard_beside_a_proven_one_costs_no_further_run() {
 fn a_row_that_is_repeated_is_reported_once() {
     with_whole_card(|mut card, setting, _| {
         let mut reported = Vec::new();
-        for shows in [CALM, Shows::Unknown, CALM] {
+        for shows in [FAULT_FREE, Shows::Unknown, FAULT_FREE] {
             let (index, plan) = card.take(|_| true).unwrap();
             card.record(index, &plan, &run(&plan, shows), setting);
             reported.push(Vec::from_iter(card.take_news().iter().map(|row| row.runs)));
@@ -177,18 +177,18 @@ fn a_row_that_is_repeated_is_reported_once() {
 
 #[test]
 fn a_finding_before_the_fault_belongs_to_the_first_row() {
-    for calm in [CALM, Shows::Violation("exactly-once")] {
-        let card = scorecard("", &[Shows::Early], calm);
+    for fault_free in [FAULT_FREE, Shows::Violation("exactly-once")] {
+        let card = scorecard("", &[Shows::Early], fault_free);
         let rows = Vec::from_iter(card.rows.iter().map(|row| (row.verdict(), row.fails)));
         assert_eq!(rows, [("violation".to_string(), true), ("survived".to_string(), false)]);
         let is_borrowed = card.rows[0].command.as_ref().unwrap().contains("leader-crashes");
-        assert_eq!(is_borrowed, matches!(calm, Shows::Failover(_)));
+        assert_eq!(is_borrowed, matches!(fault_free, Shows::Failover(_)));
     }
 }
 
 #[test]
 fn a_row_that_an_early_violation_has_stopped_is_no_gap() {
-    let card = scorecard("", &[Shows::EarlyAndStopped], CALM);
+    let card = scorecard("", &[Shows::EarlyAndStopped], FAULT_FREE);
     assert!(card.rows[1].is_masked, "{:?}", card.rows[1]);
     assert_eq!(card.gaps(), None);
 }
@@ -196,8 +196,8 @@ fn a_row_that_an_early_violation_has_stopped_is_no_gap() {
 #[test]
 fn a_scorecard_without_a_result_for_a_fault_has_a_gap() {
     use Shows::{NoEffect, Unknown};
-    let gaps = |series| scorecard("", series, CALM).gaps().unwrap_or_default();
-    assert_eq!(gaps(&[CALM]), "");
+    let gaps = |series| scorecard("", series, FAULT_FREE).gaps().unwrap_or_default();
+    assert_eq!(gaps(&[FAULT_FREE]), "");
     assert!(gaps(&[]).contains("ended before 1 scenario"));
     assert!(gaps(&[Unknown, Unknown]).contains("no verdict"));
     assert!(gaps(&[NoEffect]).contains("no scenario with a fault"));
@@ -404,7 +404,7 @@ fn rows_share_a_cluster_until_it_leaves_one_without_a_result() {
 
 #[test]
 fn each_format_shows_an_unconfirmed_finding() {
-    let card = scorecard("", &[Shows::Unconfirmed], CALM);
+    let card = scorecard("", &[Shows::Unconfirmed], FAULT_FREE);
     assert!(!card.rows[1].fails && card.gaps().is_some() && card.unexplained().len() == 1);
     let page = splitbrain_report::scorecard::render_html(&card, &|_| None);
     for text in [card.to_markdown(), card.to_junit_xml(), page] {
@@ -477,7 +477,7 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
         while let Some((index, plan)) = card.take(|_| true) {
             order.push(card.scenario(index).to_string());
             if !card.entries[index].is_optional {
-                card.record(index, &plan, &run(&plan, CALM), setting);
+                card.record(index, &plan, &run(&plan, FAULT_FREE), setting);
             }
         }
         assert_eq!(
@@ -512,10 +512,13 @@ fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
     ] {
         with_whole_card(|mut card, setting, whole_plan| {
             let (index, plan) = card.take(|_| true).unwrap();
-            let (mut calm, waiting) = (run(&plan, CALM), card.waiting_plans().len());
-            calm.steps.protocols = protocols;
-            calm.steps.unread.extend(has_unread.then(|| "s1 (TLS)".to_string()));
-            card.record(index, &plan, &calm, setting);
+            let (mut fault_free, waiting) = (run(&plan, FAULT_FREE), card.waiting_plans().len());
+            fault_free.steps.protocols = protocols;
+            fault_free
+                .steps
+                .unread
+                .extend(has_unread.then(|| "s1 (TLS)".to_string()));
+            card.record(index, &plan, &fault_free, setting);
             assert_eq!(card.waiting_plans().len(), waiting - dropped.len());
             let mut rows = card.finish(whole_plan).rows;
             rows.retain(|row| row.is_inapplicable && row.summary.starts_with("needs a program that uses"));
@@ -527,8 +530,8 @@ fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
 #[test]
 fn after_a_slow_start_rows_share_a_local_cluster_if_similar_ones_have_survived() {
     for (start, shows, is_shared) in [
-        (9, CALM, true),
-        (1, CALM, false),
+        (9, FAULT_FREE, true),
+        (1, FAULT_FREE, false),
         (9, Shows::Violation("exclusion"), false),
     ] {
         with_whole_card(|mut card, setting, _| {
@@ -576,16 +579,16 @@ fn a_test_ends_if_the_run_without_faults_hides_the_other_rows() {
         (true, Shows::Leaderless(false), "no-fault has no verdict"),
         (true, Shows::Leaderless(true), "increase --time"),
         (true, Shows::Unconfirmed, "increase --time"),
-        (true, CALM, "increase --time"),
+        (true, FAULT_FREE, "increase --time"),
         (false, Shows::Violation("exactly-once"), "increase --time"),
     ] {
         let options = ScorecardOptions::default();
         let (registry, fails_from) = (&harness.registry, Severity::Violation);
         let mut card = Card::new(registry, &setting, &permission, &options, DEEP, fails_from, false).unwrap();
         card.ends_if_void = ends_if_void;
-        let (index, calm) = card.take(|_| true).unwrap();
+        let (index, fault_free) = card.take(|_| true).unwrap();
         assert_eq!(card.active_rows(), ["no-fault"]);
-        card.record(index, &calm, &run(&calm, shows), &setting);
+        card.record(index, &fault_free, &run(&fault_free, shows), &setting);
         assert_eq!(card.end_if_void(), advice.contains("no-fault"));
         assert!(card.finish(&plan).gaps().unwrap().contains(advice));
     }
@@ -625,7 +628,7 @@ fn steps_that_are_hidden_or_asked_for_in_vain_leave_a_gap() {
                 if card.scenario(index) == trial {
                     Shows::NoEffect
                 } else {
-                    CALM
+                    FAULT_FREE
                 },
             );
             run.steps.hidden = is_hidden.then(|| HIDDEN.into());

@@ -1,5 +1,4 @@
 //! Crosses each shape of system with each command and each environment, as far as this needs no hosts.
-use splitbrain_report::TerminalOptions;
 use super::exploring::Exploring;
 use crate::series::common::preparation::Series;
 use crate::series::scorecard::Depth;
@@ -8,6 +7,7 @@ use crate::series::scorecard::scoring::Scoring;
 use crate::{FailOn, Harness, RunOptions, plan_file};
 use crate::{Scenarios, ScorecardOptions, SearchOptions, SearchOutcome};
 use splitbrain_core::{History, Plan};
+use splitbrain_report::TerminalOptions;
 
 /// Each shape with its keys of `[deploy]`, and a scenario that it must have.
 const SHAPES: [(&str, &str); 7] = [
@@ -63,7 +63,7 @@ fn search(harness: &Harness, written: &Plan, depth: Depth, scenario: &str) -> Re
         .iter()
         .filter(|row| row.scenario != "steps")
         .partition(|row| row.summary == "the search has ended before it");
-    assert!(applying[0].is_calm && applying.iter().any(|row| row.scenario == scenario));
+    assert!(applying[0].is_fault_free && applying.iter().any(|row| row.scenario == scenario));
     assert!(
         others
             .iter()

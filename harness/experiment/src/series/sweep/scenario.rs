@@ -10,7 +10,7 @@
 //!
 //! A correct quorum system loses no acknowledged write in step 4. All times are multiples of its failure timeout.
 use serde::{Deserialize, Serialize};
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::point::{Call, Point};
 use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
 use splitbrain_core::{FaultKind, Header, HostRole, HostSpec, Name, Nanos, Plan, UnsyncedWrites};
@@ -186,7 +186,7 @@ impl Scenario {
         let (isolated, start) = (self.unit * ISOLATION, self.unit * LEADER_CRASH);
         // The partition ends after the point is armed.
         let partition = ScheduledFault {
-            shape: Some(Grudge::IsolateOne),
+            shape: Some(PartitionShape::IsolateOne),
             ..ScheduledFault::new(
                 FaultKind::Partition,
                 isolated,

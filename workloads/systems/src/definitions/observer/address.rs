@@ -12,7 +12,7 @@ use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 use splitbrain_core::UnsolicitedEvent;
-use splitbrain_core::deploy::Sighting;
+use splitbrain_core::deploy::Observation;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -64,7 +64,7 @@ fn added(all: &[Assigned], own: IpAddr) -> BTreeSet<IpAddr> {
 pub(super) async fn survey(settings: &ObserverSettings, leadership: &Leadership) -> Result<()> {
     let report = |address, value: &str| {
         let (url, place, value) = (probe::ADDRESSES.into(), probe::place_of(address), value.into());
-        leadership.report_sighting(Sighting::Field { url, place, value });
+        leadership.report_observation(Observation::Field { url, place, value });
     };
     let (own, mut known) = (settings.addresses.0[&settings.host], BTreeSet::new());
     report(None, "watched");

@@ -1,7 +1,7 @@
 //! Tracks whether the observed replica leads, and which keys of the plan its output has matched.
 //!
 //! With keys, the reign of the replica lasts while it leads any key. The key `""` stands for a run without keys.
-use splitbrain_core::deploy::{Sighting, SignalKey};
+use splitbrain_core::deploy::{Observation, SignalKey};
 use splitbrain_core::{Epoch, Reign, Role, Status, UnsolicitedEvent};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
 use splitbrain_frame::reign_tracker::ReignTracker;
@@ -130,9 +130,9 @@ impl Leadership {
         self.writer.write_event(UnsolicitedEvent::Worked { line });
     }
 
-    pub fn report_sighting(&self, sighting: Sighting) {
-        let sighting = Box::new(sighting);
-        self.writer.write_event(UnsolicitedEvent::Surveyed { sighting });
+    pub fn report_observation(&self, observation: Observation) {
+        let observation = Box::new(observation);
+        self.writer.write_event(UnsolicitedEvent::Surveyed { observation });
     }
 
     /// Reports a line that matches `key` (`similarity` is `None`), or that resembles it.

@@ -166,7 +166,7 @@ pub struct ObserverSettings {
     /// Factor for the timeout of a status page. 0 counts as 1.
     pub patience: u32,
     /// Time between two samples while the runner asks rarely.
-    pub calm_sampling: Option<Nanos>,
+    pub quiet_sampling: Option<Nanos>,
     /// The command `load`, if this host is a replica.
     pub load: Option<String>,
     /// The invariants that this host checks.
@@ -222,7 +222,7 @@ struct ProgramObserver {
     settings: ObserverSettings,
     tick: Tick,
     patience: u32,
-    calm_sampling: Option<Duration>,
+    quiet_sampling: Option<Duration>,
     /// Empty unless the host has a witness.
     revocations: OnceCell<mpsc::UnboundedSender<Revocation>>,
     writer: ProtocolWriter,
@@ -263,7 +263,7 @@ impl ProgramObserver {
             load: (settings.load.as_ref()).map(|command| Load::new(settings.addresses.expand(command, settings.host))),
             tick: Tick(TICK * settings.polling_factor.max(1)),
             patience: settings.patience.max(1),
-            calm_sampling: settings.calm_sampling.map(Duration::from),
+            quiet_sampling: settings.quiet_sampling.map(Duration::from),
             settings,
             revocations: OnceCell::new(),
             writer,
@@ -405,9 +405,9 @@ impl ProgramObserver {
                 let _ = request.send(result.clone());
             }
             sleep(sampler.interval.saturating_sub(started.elapsed()).max(self.tick.0)).await;
-            let is_calm =
+            let is_quiet =
                 || result.is_ok() && self.waiting.borrow().is_empty() && self.asked.get()[0].elapsed() > CLOSE_WATCH;
-            if let Some(interval) = self.calm_sampling.filter(|_| is_calm()) {
+            if let Some(interval) = self.quiet_sampling.filter(|_| is_quiet()) {
                 let _ = timeout(
                     interval.saturating_sub(started.elapsed()),
                     self.sample_wanted.notified(),

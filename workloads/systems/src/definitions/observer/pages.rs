@@ -4,7 +4,7 @@ use super::leadership::Leadership;
 use super::source::Source;
 use crate::definitions::signal::{Page, json_fields, parse_metrics};
 use anyhow::Result;
-use splitbrain_core::deploy::{Observe, Selector, Sighting};
+use splitbrain_core::deploy::{Observation, Observe, Selector};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -93,7 +93,7 @@ impl WatchedPage {
             let new = general.unwrap_or(new);
             if new != *value && *changes < MAX_CHANGES {
                 (*value, *changes) = (new, *changes + 1);
-                leadership.report_sighting(Sighting::Field {
+                leadership.report_observation(Observation::Field {
                     url: self.url.clone(),
                     place: place.clone(),
                     value: if *changes < MAX_CHANGES {

@@ -13,7 +13,7 @@ use crate::definitions::probe::{self, DATABASE, Fact, Kind, Probe};
 use crate::definitions::signal::PageRule;
 use anyhow::Result;
 use futures::stream::{FuturesUnordered, StreamExt};
-use splitbrain_core::deploy::{Selector, Sighting};
+use splitbrain_core::deploy::{Observation, Selector};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -226,7 +226,8 @@ impl<'a> PortSurvey<'a> {
     fn report(&self, probe: &Probe, fact: Fact, value: String) {
         let (url, place) = (probe.url(fact), Selector::default());
         if self.facts.borrow_mut().insert(url.clone(), value.clone()).as_ref() != Some(&value) {
-            self.leadership.report_sighting(Sighting::Field { url, place, value });
+            self.leadership
+                .report_observation(Observation::Field { url, place, value });
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reports the log lines of a program whose signal is not known yet.
 use super::leadership::{Leadership, shortened};
 use crate::definitions::signal::line_shape;
-use splitbrain_core::deploy::Sighting;
+use splitbrain_core::deploy::Observation;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ impl LineSurvey {
         };
         if paid <= now + LINE_GAP * BURST {
             self.paid.insert(shape, paid + LINE_GAP);
-            leadership.report_sighting(Sighting::Line(shortened(line)));
+            leadership.report_observation(Observation::Line(shortened(line)));
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::init::inquiry::result::{Bug, Failover, Finding};
 use crate::init::inquiry::signal::{Lock, Signal};
 use crate::init::inquiry::wording::words::{self, Rank};
 use crate::init::inquiry::work::activity::{Activity, Behaviour};
-use crate::init::inquiry::work::scene::{Scene, ends_leader};
+use crate::init::inquiry::work::service_recording::{ServiceRecording, ends_leader};
 use crate::init::inquiry::work::tracks::Sample;
 use crate::init::inquiry::work::ways;
 use splitbrain_core::turns::WorkShape;
@@ -34,8 +34,8 @@ fn without_fault(what: String) -> Bug {
     }
 }
 
-fn no_failover(episode: &Episode, scene: Scene) -> Bug {
-    let seconds = (episode.healed.min(scene.view.now()) - episode.start).as_secs_f64();
+fn no_failover(episode: &Episode, service_recording: ServiceRecording) -> Bug {
+    let seconds = (episode.healed.min(service_recording.view.now()) - episode.start).as_secs_f64();
     Bug {
         what: format!(
             "No replica took over within {seconds:.0} s after the end of {}. If the lease is longer, correct \
@@ -50,17 +50,20 @@ fn no_failover(episode: &Episode, scene: Scene) -> Bug {
 }
 
 /// Returns the fault after which the old leader has claimed to lead beside its successor.
-pub(super) fn missed_step_down<'a>(timeline: &Timeline, scene: Scene<'a>) -> Option<&'a Episode> {
+pub(super) fn missed_step_down<'a>(
+    timeline: &Timeline,
+    service_recording: ServiceRecording<'a>,
+) -> Option<&'a Episode> {
     let is_left_open =
         |it: &&Episode| timeline.successor(it).is_some_and(|next| next.end > it.end) && timeline.step_down(it) > it.end;
-    scene.episodes.iter().find(is_left_open)
+    service_recording.episodes.iter().find(is_left_open)
 }
 
-pub(super) fn bug_of_election(signal: &Signal, scene: Scene) -> Option<Bug> {
-    let timeline = Timeline::new(signal, scene.view);
-    if let Some(hosts) = timeline.calm_crowd(Nanos::ZERO..scene.calm_until(), &[]) {
+pub(super) fn bug_of_election(signal: &Signal, service_recording: ServiceRecording) -> Option<Bug> {
+    let timeline = Timeline::new(signal, service_recording.view);
+    if let Some(hosts) = timeline.fault_free_crowd(Nanos::ZERO..service_recording.fault_free_until(), &[]) {
         return Some(without_fault(format!("{hosts} led at once")));
-    } else if let Some(episode) = missed_step_down(&timeline, scene) {
+    } else if let Some(episode) = missed_step_down(&timeline, service_recording) {
         return Some(Bug {
             what: format!(
                 "{} showed no step-down after another replica had taken over (if it logs one, give --deposed)",
@@ -80,22 +83,28 @@ pub(super) fn bug_of_election(signal: &Signal, scene: Scene) -> Option<Bug> {
             .peekable();
         ends_leader(it) && reigns.peek().is_some() && reigns.all(|own| own.host == it.leader)
     };
-    scene.episodes.iter().find(is_vacant).map(|it| no_failover(it, scene))
+    service_recording
+        .episodes
+        .iter()
+        .find(is_vacant)
+        .map(|it| no_failover(it, service_recording))
 }
 
 /// Returns `base` with `signal` as its election, and with all that the trial has learned about this signal.
-pub(super) fn with_election(base: &Finding, signal: &Signal, scene: Scene) -> Finding {
-    let example = example_of(signal, scene);
+pub(super) fn with_election(base: &Finding, signal: &Signal, service_recording: ServiceRecording) -> Finding {
+    let example = example_of(signal, service_recording);
     let mut known = base.proven.iter().chain(base.dropped.iter().map(|(it, _)| it));
-    let signal = known.find(|it| example_of(it, scene) == example).unwrap_or(signal);
+    let signal = known
+        .find(|it| example_of(it, service_recording) == example)
+        .unwrap_or(signal);
     if base.proven.first() == Some(signal) {
         return base.clone();
     }
-    let timeline = Timeline::new(signal, scene.view);
+    let timeline = Timeline::new(signal, service_recording.view);
     Finding {
         proven: vec![signal.clone()],
-        failovers: timeline.failovers(scene.episodes),
-        bug: bug_of_election(signal, scene),
+        failovers: timeline.failovers(service_recording.episodes),
+        bug: bug_of_election(signal, service_recording),
         repeats_election: timeline.reigns.iter().any(|it| it.is_repeated),
         start: timeline.reigns.first().map_or(base.start, |it| it.start),
         is_selected: true,
@@ -106,8 +115,13 @@ pub(super) fn with_election(base: &Finding, signal: &Signal, scene: Scene) -> Fi
 }
 
 /// Returns `true` if the work belongs to the leaders of `signal`. With several locks, it could belong to another one.
-pub(super) fn belongs_to(signal: &Signal, own: &Activity, capture: Capture, scene: Scene) -> bool {
-    let timeline = Timeline::new(signal, scene.view);
+pub(super) fn belongs_to(
+    signal: &Signal,
+    own: &Activity,
+    capture: Capture,
+    service_recording: ServiceRecording,
+) -> bool {
+    let timeline = Timeline::new(signal, service_recording.view);
     let is_covered = || own.samples.iter().all(|it| timeline.explains(&(it.time, it.host)));
     match capture {
         Capture::Job(_) => {
@@ -115,7 +129,7 @@ pub(super) fn belongs_to(signal: &Signal, own: &Activity, capture: Capture, scen
             shows_end && !signal.is_released && signal.rank >= Rank::Stated
         }
         Capture::Nothing | Capture::Token(_) => {
-            !signal.has_keys() && (signal.holders > 1 || own.locks(scene).len() < 2) && is_covered()
+            !signal.has_keys() && (signal.holders > 1 || own.locks(service_recording).len() < 2) && is_covered()
         }
         Capture::Key(slot) => {
             let keys = BTreeSet::from_iter(timeline.reigns.iter().map(|it| it.key.as_str()));
@@ -132,11 +146,12 @@ pub(super) fn with_work(
     keeps: bool,
     (own, capture, shape): (&Activity, Capture, Option<WorkShape>),
     all: &[Activity],
-    scene: Scene,
+    service_recording: ServiceRecording,
 ) -> Finding {
     let (track, is_job) = (own.track, matches!(capture, Capture::Job(_)));
-    let fits =
-        |it: &&Signal| (it.rank >= Rank::Stated || it.observe.deposed.is_some()) && belongs_to(it, own, capture, scene);
+    let fits = |it: &&Signal| {
+        (it.rank >= Rank::Stated || it.observe.deposed.is_some()) && belongs_to(it, own, capture, service_recording)
+    };
     let kept = base.proven.first().filter(|it| keeps || fits(it));
     let mut signal = kept.cloned().unwrap_or_default();
     let mut finding = base.clone();
@@ -160,13 +175,13 @@ pub(super) fn with_work(
     }
     let takes_turns = shape == Some(WorkShape::Turns) || (own.is_turn && capture == Capture::Nothing);
     if kept.is_none() && takes_turns {
-        let (way, observe) = ways::of_turns(own, all, scene);
+        let (way, observe) = ways::of_turns(own, all, service_recording);
         signal.way = Some(way);
         signal.observe.begins = observe.begins;
         signal.observe.work = signal.observe.work.or(observe.work.filter(|_| !is_job));
     } else if kept.is_none()
         && is_job
-        && let Some((way, started)) = ways::of_start(own, all, scene)
+        && let Some((way, started)) = ways::of_start(own, all, service_recording)
     {
         signal.way = Some(way);
         signal.observe.started = started;
@@ -176,7 +191,7 @@ pub(super) fn with_work(
         signal.observe.idle = is_rare.then(|| whole_seconds(own.period));
         return Finding {
             start: if is_rare { own.period * 2 } else { own.samples[0].time },
-            bug: overlap(own, capture, &signal, scene).filter(|_| is_job),
+            bug: overlap(own, capture, &signal, service_recording).filter(|_| is_job),
             proven: vec![signal],
             failovers: Vec::new(),
             revoking: None,
@@ -186,25 +201,33 @@ pub(super) fn with_work(
             ..finding
         };
     } else if kept.is_none() {
-        let locks = if is_job { Vec::new() } else { own.locks(scene) };
-        let period = period_of_keys(own, capture, scene);
+        let locks = if is_job {
+            Vec::new()
+        } else {
+            own.locks(service_recording)
+        };
+        let period = period_of_keys(own, capture, service_recording);
         signal.lock = (!locks.is_empty()).then(|| Lock::of(&locks));
         signal.observe.idle = Some(whole_seconds(period * 3)).filter(|idle| !is_job && *idle > Nanos::secs(2));
         let witness = locks
             .first()
             .filter(|_| locks.len() == 1)
-            .and_then(|it| scene.view.recording.witnesses.get(&it.server));
+            .and_then(|it| service_recording.view.recording.witnesses.get(&it.server));
         finding.revoking = witness.map(|it| it.server).filter(|it| *it != LockServer::ZooKeeper);
-        finding.failovers = scene.episodes.iter().filter_map(|it| failover(own, it)).collect();
+        finding.failovers = service_recording
+            .episodes
+            .iter()
+            .filter_map(|it| failover(own, it))
+            .collect();
         (finding.bug, finding.is_selected, finding.other_locks) = (None, true, Vec::new());
     }
     // A fault can miss the replica that schedules the jobs, or the moment in which a job holds its lock.
-    let lasting = scene.lasting_locks();
+    let lasting = service_recording.lasting_locks();
     let can_block = |it: &&Grant| {
         let is_given_back = it.ttl.is_some_and(|ttl| it.end < it.start.1 + Nanos(ttl.0 / 10 * 9));
-        (is_given_back && scene.recurs(it)) || (is_job && lasting.iter().any(|own| own.key == it.key))
+        (is_given_back && service_recording.recurs(it)) || (is_job && lasting.iter().any(|own| own.key == it.key))
     };
-    let leases = scene
+    let leases = service_recording
         .view
         .grants()
         .filter(|_| is_job || signal.lock.is_none())
@@ -224,9 +247,9 @@ pub(super) fn with_work(
     if !is_job && own.period > RARE {
         finding.start = finding.start.max(own.period * 6);
     }
-    finding.bug = overlap(own, capture, &signal, scene)
+    finding.bug = overlap(own, capture, &signal, service_recording)
         .or(finding.bug)
-        .or_else(|| stop(own, scene));
+        .or_else(|| stop(own, service_recording));
     (finding.proven, finding.has_selected_work) = (vec![signal], true);
     finding
 }
@@ -244,16 +267,22 @@ fn failover(own: &Activity, episode: &Episode) -> Option<Failover> {
 }
 
 /// Returns the samples before the first fault, by their captured values.
-fn calm_groups<'a>(own: &Activity<'a>, capture: Capture, scene: Scene) -> BTreeMap<&'a str, Vec<&'a Sample>> {
+fn fault_free_groups<'a>(
+    own: &Activity<'a>,
+    capture: Capture,
+    service_recording: ServiceRecording,
+) -> BTreeMap<&'a str, Vec<&'a Sample>> {
     let (Capture::Key(slot) | Capture::Job(slot)) = capture else {
-        return BTreeMap::from([("", own.calm(scene).to_vec())]);
+        return BTreeMap::from([("", own.fault_free(service_recording).to_vec())]);
     };
     let values = own.values.iter().find(|it| it.slot == slot);
-    values.map(|it| it.calm_users(scene)).unwrap_or_default()
+    values
+        .map(|it| it.fault_free_users(service_recording))
+        .unwrap_or_default()
 }
 
-fn period_of_keys(own: &Activity, capture: Capture, scene: Scene) -> Nanos {
-    let groups = calm_groups(own, capture, scene);
+fn period_of_keys(own: &Activity, capture: Capture, service_recording: ServiceRecording) -> Nanos {
+    let groups = fault_free_groups(own, capture, service_recording);
     let pairs = groups.values().flat_map(|samples| samples.windows(2));
     pairs
         .map(|pair| pair[1].time - pair[0].time)
@@ -261,12 +290,12 @@ fn period_of_keys(own: &Activity, capture: Capture, scene: Scene) -> Nanos {
 }
 
 /// Returns the work that several replicas have done before any fault.
-fn overlap(own: &Activity, capture: Capture, signal: &Signal, scene: Scene) -> Option<Bug> {
+fn overlap(own: &Activity, capture: Capture, signal: &Signal, service_recording: ServiceRecording) -> Option<Bug> {
     if let Capture::Job(slot) = capture {
         let jobs = own.values.iter().find(|it| it.slot == slot)?;
-        return jobs.repetitions(scene).map(without_fault);
+        return jobs.repetitions(service_recording).map(without_fault);
     }
-    calm_groups(own, capture, scene).into_values().find_map(|samples| {
+    fault_free_groups(own, capture, service_recording).into_values().find_map(|samples| {
         let turns = Vec::from_iter(samples.chunk_by(|a, b| a.host == b.host).map(|turn| turn[0].host));
         let [a, b, _, _, ..] = turns[..] else { return None };
         let mut bug = without_fault(format!("{a} and {b} both did the work"));
@@ -277,12 +306,14 @@ fn overlap(own: &Activity, capture: Capture, signal: &Signal, scene: Scene) -> O
 }
 
 /// Returns the fault after which nobody has continued the work.
-fn stop(own: &Activity, scene: Scene) -> Option<Bug> {
-    let episode = own.stopped_by(scene).filter(|_| own.behaviour != Behaviour::Passing)?;
-    let mut bug = no_failover(episode, scene);
-    let locks = own.locks(scene);
+fn stop(own: &Activity, service_recording: ServiceRecording) -> Option<Bug> {
+    let episode = own
+        .stopped_by(service_recording)
+        .filter(|_| own.behaviour != Behaviour::Passing)?;
+    let mut bug = no_failover(episode, service_recording);
+    let locks = own.locks(service_recording);
     let has_moved = |it: &&Grant| it.start.1 > episode.start && locks.iter().any(|own| own.key == it.key);
-    if let Some(Grant { key, .. }) = scene
+    if let Some(Grant { key, .. }) = service_recording
         .view
         .grants()
         .filter(has_moved)

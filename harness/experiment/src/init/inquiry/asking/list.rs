@@ -5,7 +5,7 @@ use crate::init::inquiry::question::{Choice, Lanes, Question, Source, Value};
 use crate::init::inquiry::signal::Signal;
 use crate::init::inquiry::wording::words::{self, Rank};
 use crate::init::inquiry::work::activity::{Activity, Behaviour};
-use crate::init::inquiry::work::scene::Scene;
+use crate::init::inquiry::work::service_recording::ServiceRecording;
 use crate::init::inquiry::work::values::{Meaning, Values, bare};
 use crate::init::inquiry::work::ways::is_at_start;
 use splitbrain_core::{Name, Nanos};
@@ -34,14 +34,17 @@ pub(super) struct List {
 
 impl List {
     /// `signals` are the guesses of the trial, the best one first.
-    pub fn new(service: &str, all: &[Activity], signals: &[Signal], scene: Scene) -> List {
-        let (work, elections) = (distinct_work(all, scene), elections(all, signals, scene));
+    pub fn new(service: &str, all: &[Activity], signals: &[Signal], service_recording: ServiceRecording) -> List {
+        let (work, elections) = (
+            distinct_work(all, service_recording),
+            elections(all, signals, service_recording),
+        );
         let good = work.iter().take_while(|it| {
             it.twice().is_some() || it.is_turn || (it.behaviour <= Behaviour::Turns && !it.is_locking)
         });
         let (first, rest) = work.split_at(good.count().min(BEFORE_ELECTIONS));
-        let of_work = |it: &&Activity| work_choice(it, all, scene);
-        let elections = elections.into_iter().map(|it| election_choice(it, scene));
+        let of_work = |it: &&Activity| work_choice(it, all, service_recording);
+        let elections = elections.into_iter().map(|it| election_choice(it, service_recording));
         let entries = first
             .iter()
             .map(of_work)
@@ -52,11 +55,15 @@ impl List {
             .iter_mut()
             .zip(1..)
             .for_each(|(choice, number)| choice.number = number);
-        let locks = scene.lasting_locks().into_iter().take(MAX_LOCKS).map(|lock| {
-            let grants = scene.view.grants().filter(|it| it.key == lock.key);
-            let held = grants.filter_map(|it| Some((it.holder?, it.start.1, it.end)));
-            (lock.key.clone(), lanes(held, scene))
-        });
+        let locks = service_recording
+            .lasting_locks()
+            .into_iter()
+            .take(MAX_LOCKS)
+            .map(|lock| {
+                let grants = service_recording.view.grants().filter(|it| it.key == lock.key);
+                let held = grants.filter_map(|it| Some((it.holder?, it.start.1, it.end)));
+                (lock.key.clone(), lanes(held, service_recording))
+            });
         let is_doubtful = |it: &&&Activity| it.twice().is_some() && !it.is_convincing();
         let doubtful = first.iter().take_while(is_doubtful).count();
         let has_better = match subjects.get(doubtful) {
@@ -66,7 +73,7 @@ impl List {
         let question = Question {
             suggested: if has_better { doubtful + 1 } else { 1 },
             service: service.into(),
-            seconds: scene.view.now().0 / Nanos::secs(1).0,
+            seconds: service_recording.view.now().0 / Nanos::secs(1).0,
             choices,
             locks: locks.collect(),
         };
@@ -74,11 +81,13 @@ impl List {
     }
 }
 
-fn distinct_work<'l, 'a>(all: &'l [Activity<'a>], scene: Scene) -> Vec<&'l Activity<'a>> {
+fn distinct_work<'l, 'a>(all: &'l [Activity<'a>], service_recording: ServiceRecording) -> Vec<&'l Activity<'a>> {
     let (mut listed, mut covered) = (Vec::new(), BTreeSet::new());
     for own in all
         .iter()
-        .filter(|it| it.behaviour != Behaviour::Passing || it.twice().is_some() || is_at_start(it, all, scene))
+        .filter(|it| {
+            it.behaviour != Behaviour::Passing || it.twice().is_some() || is_at_start(it, all, service_recording)
+        })
         .filter(|it| !it.is_error)
     {
         let samples = Vec::from_iter(own.samples.iter().map(|it| std::ptr::from_ref(*it)));
@@ -108,17 +117,19 @@ pub(super) fn is_election(signal: &Signal) -> bool {
 }
 
 /// Returns `true` if several replicas show the signal before any fault.
-fn is_crowded(signal: &Signal, scene: Scene) -> bool {
-    let calm = Default::default()..scene.calm_until();
-    Timeline::new(signal, scene.view).calm_crowd(calm, &[]).is_some()
+fn is_crowded(signal: &Signal, service_recording: ServiceRecording) -> bool {
+    let fault_free = Default::default()..service_recording.fault_free_until();
+    Timeline::new(signal, service_recording.view)
+        .fault_free_crowd(fault_free, &[])
+        .is_some()
 }
 
-fn elections(all: &[Activity], signals: &[Signal], scene: Scene) -> Vec<Signal> {
+fn elections(all: &[Activity], signals: &[Signal], service_recording: ServiceRecording) -> Vec<Signal> {
     let is_plausible = |signal: &&Signal| {
-        let moved = scene
+        let moved = service_recording
             .episodes
             .first()
-            .is_some_and(|it| Timeline::new(signal, scene.view).successor(it).is_some());
+            .is_some_and(|it| Timeline::new(signal, service_recording.view).successor(it).is_some());
         is_election(signal) && (moved || signal.rank >= Rank::Stated)
     };
     let lines = all
@@ -131,30 +142,32 @@ fn elections(all: &[Activity], signals: &[Signal], scene: Scene) -> Vec<Signal> 
     });
     let mut examples = BTreeSet::new();
     // Among several addresses, only the failover shows the one that moves.
-    let known = addresses::signal(scene.view).into_iter().chain(signals.iter().cloned());
+    let known = addresses::signal(service_recording.view)
+        .into_iter()
+        .chain(signals.iter().cloned());
     let found = known.filter(|it| is_plausible(&it)).chain(lines);
     // If the work has one leader, a line of all replicas belongs to their start, as the lock of a migration does.
     let has_leader = all.iter().any(Activity::is_convincing);
     let is_job = |signal: &Signal| {
-        let example = example_of(signal, scene);
+        let example = example_of(signal, service_recording);
         (all.iter()).any(|it| it.is_pooled() && it.track.is_line && it.track.regex.is_match(&example))
     };
     found
-        .filter(|it| !(has_leader && is_crowded(it, scene)))
+        .filter(|it| !(has_leader && is_crowded(it, service_recording)))
         .filter(|it| it.is_stated() || !is_job(it))
-        .filter(|it| examples.insert(example_of(it, scene)))
+        .filter(|it| examples.insert(example_of(it, service_recording)))
         .take(MAX_ELECTIONS)
         .collect()
 }
 
 /// Returns the first line of an election, or its field.
-pub(super) fn example_of(signal: &Signal, scene: Scene) -> String {
+pub(super) fn example_of(signal: &Signal, service_recording: ServiceRecording) -> String {
     let regex = signal
         .observe
         .elected
         .as_ref()
         .and_then(|it| regex::Regex::new(it).ok());
-    let line = regex.and_then(|regex| scene.view.lines().find(|it| regex.is_match(it.2)));
+    let line = regex.and_then(|regex| service_recording.view.lines().find(|it| regex.is_match(it.2)));
     match (line, &signal.field) {
         (Some((.., line)), _) => line.into(),
         (_, Some((.., value))) if signal.observe.address.is_none() => format!("{} is {value}", signal.describe()),
@@ -167,10 +180,10 @@ fn names(hosts: impl Iterator<Item = Name>, joint: &str) -> String {
     Vec::from_iter(hosts.filter(|it| known.insert(*it)).map(|it| it.to_string())).join(joint)
 }
 
-fn election_choice(signal: Signal, scene: Scene) -> (Choice, Subject) {
-    let reigns = signal.reigns(scene.view);
+fn election_choice(signal: Signal, service_recording: ServiceRecording) -> (Choice, Subject) {
+    let reigns = signal.reigns(service_recording.view);
     let hosts = reigns.iter().map(|it| it.host);
-    let behaviour = match is_crowded(&signal, scene) {
+    let behaviour = match is_crowded(&signal, service_recording) {
         true => format!("a claim to lead, by {} at once", names(hosts, ", ")),
         false => format!("a claim to lead: {}", names(hosts, ", then ")),
     };
@@ -181,16 +194,16 @@ fn election_choice(signal: Signal, scene: Scene) -> (Choice, Subject) {
         } else {
             Source::Line
         },
-        example: format!("{:.300}", example_of(&signal, scene)),
+        example: format!("{:.300}", example_of(&signal, service_recording)),
         behaviour,
-        timeline: lanes(reigns.iter().map(|it| (it.host, it.start, it.end)), scene),
+        timeline: lanes(reigns.iter().map(|it| (it.host, it.start, it.end)), service_recording),
         values: Vec::new(),
         value: 0,
     };
     (choice, Subject::Election(Box::new(signal)))
 }
 
-fn work_choice(own: &Activity, all: &[Activity], scene: Scene) -> (Choice, Subject) {
+fn work_choice(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> (Choice, Subject) {
     let values = Vec::from_iter(
         own.values
             .iter()
@@ -209,11 +222,11 @@ fn work_choice(own: &Activity, all: &[Activity], scene: Scene) -> (Choice, Subje
         }
     };
     let hosts = |joint| names(own.samples.iter().map(|it| it.host), joint);
-    let repetitions = own.twice().and_then(|jobs| jobs.repetitions(scene));
+    let repetitions = own.twice().and_then(|jobs| jobs.repetitions(service_recording));
     let behaviour = match own.behaviour {
         _ if repetitions.is_some() => format!("possible bug: {}", repetitions.unwrap_or_default()),
         _ if own.is_turn => format!("turns under a short lock, by {}", hosts(", ")),
-        _ if is_at_start(own, all, scene) => "at the start, once for each value".into(),
+        _ if is_at_start(own, all, service_recording) => "at the start, once for each value".into(),
         Behaviour::Keyed => "one replica for each key".into(),
         Behaviour::Moves => format!("repeated by {}", hosts(", then by ")),
         Behaviour::Pool => "any replica, once for each value".into(),
@@ -236,17 +249,26 @@ fn work_choice(own: &Activity, all: &[Activity], scene: Scene) -> (Choice, Subje
         } else {
             behaviour
         },
-        timeline: lanes(hits, scene),
+        timeline: lanes(hits, service_recording),
         values: values.iter().zip(1..).map(describe).collect(),
-        value: usize::from(own.proposed_value(all, scene).is_some()),
+        value: usize::from(own.proposed_value(all, service_recording).is_some()),
     };
     (choice, Subject::Work(own.id, values.iter().map(|it| it.slot).collect()))
 }
 
-fn lanes(periods: impl Iterator<Item = (Name, Nanos, Nanos)>, scene: Scene) -> Lanes {
-    let cell = |time: Nanos| (time.0 / (scene.view.now().0 / CELLS + 1)).min(CELLS - 1) as usize;
-    let mut lanes = Lanes::from_iter(scene.view.hosts.iter().map(|host| (*host, ".".repeat(CELLS as usize))));
-    let faults = scene.episodes.iter().map(|it| ((it.target, it.start, it.healed), "x"));
+fn lanes(periods: impl Iterator<Item = (Name, Nanos, Nanos)>, service_recording: ServiceRecording) -> Lanes {
+    let cell = |time: Nanos| (time.0 / (service_recording.view.now().0 / CELLS + 1)).min(CELLS - 1) as usize;
+    let mut lanes = Lanes::from_iter(
+        service_recording
+            .view
+            .hosts
+            .iter()
+            .map(|host| (*host, ".".repeat(CELLS as usize))),
+    );
+    let faults = service_recording
+        .episodes
+        .iter()
+        .map(|it| ((it.target, it.start, it.healed), "x"));
     for ((host, start, end), mark) in faults.chain(periods.map(|period| (period, "#"))) {
         if let Some(lane) = lanes.get_mut(&host) {
             (cell(start)..=cell(end)).for_each(|n| lane.replace_range(n..=n, mark));

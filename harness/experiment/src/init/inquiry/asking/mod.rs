@@ -10,7 +10,7 @@ mod outcome;
 mod replay;
 #[cfg(test)]
 mod tests;
-mod wishes;
+mod user_hints;
 
 use super::grants::MAX_LEASE;
 use super::guesses::of_known_server;
@@ -23,7 +23,7 @@ use super::trial::{Setting, Step, Trial};
 use super::turns::{lacks_release, unrenewed_grants};
 use super::wording::words::Rank;
 use super::work::activity::{Activity, Behaviour};
-use super::work::scene::Scene;
+use super::work::service_recording::ServiceRecording;
 use super::work::tracks::Tracks;
 use super::work::ways;
 use list::List;
@@ -31,7 +31,7 @@ use outcome::Outcome;
 use splitbrain_core::turns::WorkShape;
 use splitbrain_core::{FaultKind, Nanos};
 use splitbrain_systems::definitions::probe::Kind;
-use wishes::{Wish, wishes};
+use user_hints::{UserHint, user_hints};
 
 /// Time between two rankings.
 const PACE: Nanos = Nanos::secs(1);
@@ -57,7 +57,7 @@ enum Course {
 pub(super) struct Asking {
     course: Course,
     tracks: Tracks,
-    wishes: Vec<Wish>,
+    user_hints: Vec<UserHint>,
     /// The track whose failover is awaited.
     followed: Option<usize>,
     list: Option<List>,
@@ -73,7 +73,7 @@ impl Asking {
         tracks.are_turns = setting.told.shape == Some(WorkShape::Turns);
         Asking {
             course: Course::Watching,
-            wishes: wishes(&setting.told, &mut tracks),
+            user_hints: user_hints(&setting.told, &mut tracks),
             tracks,
             followed: None,
             list: None,
@@ -135,7 +135,7 @@ impl Asking {
 
     /// Returns the patterns of the lines that can be work, the best one first.
     fn lines_of_work(&self, trial: &Trial, view: View) -> Vec<String> {
-        let all = ranking::activities(self.scene(trial, view)).into_iter();
+        let all = ranking::activities(self.service_recording(trial, view)).into_iter();
         let lines = all.filter(|it| it.track.is_line && !it.track.is_told && !it.is_locking && !it.is_error);
         let plain = lines.filter(|it| it.track.regex.captures_len() == 1 && it.samples.len() > 2);
         plain.take(MAX_LINES).map(|it| it.track.regex.to_string()).collect()
@@ -147,18 +147,23 @@ impl Asking {
         let signals = Vec::from_iter(signals.cloned());
         self.tracks.update(view);
         let list = self.list.take();
-        let scene = self.scene(trial, view);
-        let all = &ranking::activities(scene);
-        let list = list.unwrap_or_else(|| List::new(&trial.service.name, all, &signals, scene));
-        Outcome { scene, all, setting }.complete(tried, list, &self.wishes)
+        let service_recording = self.service_recording(trial, view);
+        let all = &ranking::activities(service_recording);
+        let list = list.unwrap_or_else(|| List::new(&trial.service.name, all, &signals, service_recording));
+        Outcome {
+            service_recording,
+            all,
+            setting,
+        }
+        .complete(tried, list, &self.user_hints)
     }
 
-    fn scene<'a>(&'a self, trial: &'a Trial, view: View<'a>) -> Scene<'a> {
+    fn service_recording<'a>(&'a self, trial: &'a Trial, view: View<'a>) -> ServiceRecording<'a> {
         let episodes = match &self.course {
             Course::Kill(episode) => std::slice::from_ref(episode),
             _ => trial.episodes(),
         };
-        Scene {
+        ServiceRecording {
             view,
             episodes,
             tracks: &self.tracks,
@@ -171,12 +176,12 @@ impl Asking {
             return self.course = Course::NoFault;
         }
         let (waited, tracks) = (view.now() - self.since, &self.tracks);
-        let scene = Scene {
+        let service_recording = ServiceRecording {
             view,
             episodes: &[],
             tracks,
         };
-        let all = ranking::activities(scene);
+        let all = ranking::activities(service_recording);
         let mut ongoing = all
             .iter()
             .filter(|it| it.behaviour != Behaviour::Passing && !it.is_error);
@@ -185,7 +190,7 @@ impl Asking {
         let is_ripe = |it: &&Activity| {
             let (span, needed) = (it.last().time - it.samples[0].time, if waited > SLOW { 1 } else { 3 });
             let watch = match () {
-                () if !has_writes || !self.wishes.is_empty() => WATCH,
+                () if !has_writes || !self.user_hints.is_empty() => WATCH,
                 () if is_busy && !it.track.adds() => LONG_WATCH * 2,
                 () => LONG_WATCH,
             };
@@ -193,28 +198,29 @@ impl Asking {
             it.behaviour != Behaviour::Passing && is_watched && span * 10 >= it.period * 9 * needed
         };
         let is_over = waited > setting.patience + Nanos::secs(20);
-        let wished = self.wishes.first().and_then(|wish| wish.find(&all));
-        let ripe = match self.wishes.is_empty() || (wished.is_none() && waited > setting.patience) {
+        let wished = self.user_hints.first().and_then(|user_hint| user_hint.find(&all));
+        let ripe = match self.user_hints.is_empty() || (wished.is_none() && waited > setting.patience) {
             true => best_work(&all).filter(is_ripe),
             false => wished.filter(is_ripe),
         };
-        let is_told = !self.wishes.is_empty() || setting.told.names_election();
+        let is_told = !self.user_hints.is_empty() || setting.told.names_election();
         if !is_told && of_known_server(view, &setting.probes).is_some() {
             return self.course = Course::Trial;
         }
         let turn = wished
             .or(turn_of_work(&all))
             .filter(|it| it.is_turn && !setting.told.names_election());
-        let may_be_turns = turn.is_some() || (!setting.told.names_election() && ways::may_recur(&all, scene));
+        let may_be_turns =
+            turn.is_some() || (!setting.told.names_election() && ways::may_recur(&all, service_recording));
         if may_be_turns && !shows_leader(trial, turn, view, setting) {
-            if turn.is_some_and(|it| waited > LONG_WATCH && ways::is_settled(it, scene)) {
+            if turn.is_some_and(|it| waited > LONG_WATCH && ways::is_settled(it, service_recording)) {
                 return self.course = Course::NoFault;
             } else if waited < setting.patience * 3 + LONG_WATCH {
                 return;
             }
         }
         let awaits_work =
-            ripe.is_none() && (!self.wishes.is_empty() || waited < if has_writes { SLOW } else { LONG_WATCH });
+            ripe.is_none() && (!self.user_hints.is_empty() || waited < if has_writes { SLOW } else { LONG_WATCH });
         let awaits_election =
             setting.told.names_election() && !setting.is_attached && setting.told.election(view).is_none();
         if (awaits_work || awaits_election) && !is_over {
@@ -243,17 +249,19 @@ impl Asking {
 
     /// Shows the question after the first failover, and ends the kill.
     fn follow(&mut self, trial: &Trial, view: View, setting: &Setting, steps: &mut Vec<Step>) {
-        let (scene, now) = (self.scene(trial, view), view.now());
-        let Some(first) = scene.episodes.first() else { return };
-        let all = ranking::activities(scene);
+        let (service_recording, now) = (self.service_recording(trial, view), view.now());
+        let Some(first) = service_recording.episodes.first() else {
+            return;
+        };
+        let all = ranking::activities(service_recording);
         let own = all.iter().find(|it| Some(it.id) == self.followed);
-        let is_over = own.is_none_or(|own| has_failed_over(own, &all, first, scene, setting.patience));
+        let is_over = own.is_none_or(|own| has_failed_over(own, &all, first, service_recording, setting.patience));
         let is_due = match own {
             Some(_) => is_over || now > first.start + QUESTION_DELAY,
             None => first.end < now && all.iter().any(Activity::is_convincing),
         };
         if is_due && self.list.is_none() {
-            let list = List::new(&trial.service.name, &all, trial.signals(), scene);
+            let list = List::new(&trial.service.name, &all, trial.signals(), service_recording);
             if !setting.told.drafts_work() && !list.subjects.is_empty() {
                 steps.push(Step::Show(Box::new(list.question.clone())));
             }
@@ -313,8 +321,14 @@ fn deserves_trial(best: &Signal, work: Option<&Activity>, view: View) -> bool {
 }
 
 /// Returns `true` if the activities of the old leader have moved, or if it is too late for that.
-fn has_failed_over(own: &Activity, all: &[Activity], fault: &Episode, scene: Scene, patience: Nanos) -> bool {
-    let (now, locks) = (scene.view.now(), own.locks(scene));
+fn has_failed_over(
+    own: &Activity,
+    all: &[Activity],
+    fault: &Episode,
+    service_recording: ServiceRecording,
+    patience: Nanos,
+) -> bool {
+    let (now, locks) = (service_recording.view.now(), own.locks(service_recording));
     if let Some(next) = own.successor(fault) {
         let is_pending =
             |it: &Activity| it.is_convincing() && it.behaviour == Behaviour::Alone && it.last().host == fault.leader;

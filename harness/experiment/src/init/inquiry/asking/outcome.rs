@@ -1,7 +1,7 @@
 //! Completes the finding of a service with the result of each answer, and selects one if nobody answers.
 use super::answer::{Capture, belongs_to, bug_of_election, missed_step_down, with_election, with_work};
 use super::list::{List, Subject, is_election};
-use super::wishes::Wish;
+use super::user_hints::UserHint;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::question::Pick;
 use crate::init::inquiry::result::Finding;
@@ -9,14 +9,14 @@ use crate::init::inquiry::signal::Signal;
 use crate::init::inquiry::trial::Setting;
 use crate::init::inquiry::wording::words::Rank;
 use crate::init::inquiry::work::activity::{Activity, Behaviour};
-use crate::init::inquiry::work::scene::Scene;
+use crate::init::inquiry::work::service_recording::ServiceRecording;
 use crate::init::inquiry::work::values::{Meaning, Values};
 use crate::init::inquiry::work::ways::is_at_start;
 
 const MAX_PROPOSALS: usize = 3;
 
 pub(super) struct Outcome<'a> {
-    pub scene: Scene<'a>,
+    pub service_recording: ServiceRecording<'a>,
     pub all: &'a [Activity<'a>],
     pub setting: &'a Setting,
 }
@@ -32,19 +32,19 @@ fn capture(values: Option<&Values>) -> Capture {
 
 impl Outcome<'_> {
     /// `tried` is what the trial has found.
-    pub fn complete(&self, tried: Finding, list: List, wishes: &[Wish]) -> Finding {
-        let (told, view) = (&self.setting.told, self.scene.view);
+    pub fn complete(&self, tried: Finding, list: List, user_hints: &[UserHint]) -> Finding {
+        let (told, view) = (&self.setting.told, self.service_recording.view);
         let base = self.with_claims(tried);
         let misses = told.misses(view);
         // A program that never steps down does not log that line.
         let is_missed = misses.iter().any(|(flag, _)| *flag != "deposed");
-        let wished = self.wished(&base, wishes).filter(|_| !is_missed);
+        let wished = self.wished(&base, user_hints).filter(|_| !is_missed);
         let mut notes = Vec::from_iter(misses.into_iter().flat_map(|(_, lines)| lines));
         let is_unseen = told.draft.elected.is_some() && told.election(view).is_none();
         notes.extend(is_unseen.then(|| "The pattern elected of the draft matches no line.".to_string()));
         let is_missed = is_missed || is_unseen;
         let mut finding = match wished.filter(|_| !is_unseen) {
-            Some(_) if wishes.is_empty() => self.proposed(&base, &list),
+            Some(_) if user_hints.is_empty() => self.proposed(&base, &list),
             Some(wished) => wished,
             None => {
                 let why =
@@ -69,13 +69,16 @@ impl Outcome<'_> {
 
     /// Returns the finding with the election that the user has named, or with one whose only flaw is a bug.
     fn with_claims(&self, tried: Finding) -> Finding {
-        let (scene, told) = (self.scene, &self.setting.told);
+        let (service_recording, told) = (self.service_recording, &self.setting.told);
         let lacks_step_down = |it: &&Signal| {
-            let timeline = Timeline::new(it, scene.view);
+            let timeline = Timeline::new(it, service_recording.view);
             let is_single = timeline
-                .calm_crowd(Default::default()..scene.calm_until(), &[])
+                .fault_free_crowd(Default::default()..service_recording.fault_free_until(), &[])
                 .is_none();
-            is_election(it) && it.rank >= Rank::Stated && is_single && missed_step_down(&timeline, scene).is_some()
+            is_election(it)
+                && it.rank >= Rank::Stated
+                && is_single
+                && missed_step_down(&timeline, service_recording).is_some()
         };
         let is_last_resort = tried.proven.is_empty() && !self.all.iter().any(Activity::is_convincing);
         let dropped = tried
@@ -84,20 +87,20 @@ impl Outcome<'_> {
             .map(|(it, _)| it)
             .filter(|_| is_last_resort)
             .find(lacks_step_down);
-        let mut finding = match told.election(scene.view).or(dropped.cloned()) {
-            Some(signal) => with_election(&tried, &signal, scene),
+        let mut finding = match told.election(service_recording.view).or(dropped.cloned()) {
+            Some(signal) => with_election(&tried, &signal, service_recording),
             None => tried,
         };
         // The trial ends without waiting for the step-down in a field.
-        let settled = Scene {
-            episodes: &scene.episodes[..scene.episodes.len().saturating_sub(1)],
-            ..scene
+        let settled = ServiceRecording {
+            episodes: &service_recording.episodes[..service_recording.episodes.len().saturating_sub(1)],
+            ..service_recording
         };
         if let Some(best) = finding
             .proven
             .first()
             .filter(|it| is_election(it) && it.client.is_none())
-            && missed_step_down(&Timeline::new(best, scene.view), settled).is_some()
+            && missed_step_down(&Timeline::new(best, service_recording.view), settled).is_some()
         {
             finding.bug = finding.bug.take().or_else(|| bug_of_election(best, settled));
         }
@@ -111,14 +114,14 @@ impl Outcome<'_> {
         let is_told = self
             .setting
             .told
-            .election(self.scene.view)
+            .election(self.service_recording.view)
             .is_some_and(|it| is_valid(&it));
         let mut finding = with_work(
             base,
             is_told || base.has_selected_work,
             (own, capture, self.setting.told.shape),
             self.all,
-            self.scene,
+            self.service_recording,
         );
         if !base.has_selected_work {
             finding.notes = self.omissions(base, own, &finding.proven[0]);
@@ -146,11 +149,11 @@ impl Outcome<'_> {
         of_election.into_iter().chain(of_work).collect()
     }
 
-    fn wished(&self, base: &Finding, wishes: &[Wish]) -> Option<Finding> {
-        wishes.iter().try_fold(base.clone(), |finding, wish| {
-            let own = wish.find(self.all)?;
-            let capture = match wish.value(own, self.all, self.scene) {
-                Some(values) if wish.is_job => Capture::Job(values.slot),
+    fn wished(&self, base: &Finding, user_hints: &[UserHint]) -> Option<Finding> {
+        user_hints.iter().try_fold(base.clone(), |finding, user_hint| {
+            let own = user_hint.find(self.all)?;
+            let capture = match user_hint.value(own, self.all, self.service_recording) {
+                Some(values) if user_hint.is_job => Capture::Job(values.slot),
                 values => capture(values),
             };
             Some(self.with_work(&finding, own, capture))
@@ -159,22 +162,23 @@ impl Outcome<'_> {
 
     /// Returns the finding for the best work that all faults have confirmed, with its fallbacks.
     fn proposed(&self, base: &Finding, list: &List) -> Finding {
-        let (scene, best, told) = (self.scene, base.proven.first(), &self.setting.told);
+        let (service_recording, best, told) = (self.service_recording, base.proven.first(), &self.setting.told);
         let is_usable = |own: &&Activity| {
-            let capture = capture(own.proposed_value(self.all, scene));
-            let fits = best.is_some_and(|it| belongs_to(it, own, capture, scene));
+            let capture = capture(own.proposed_value(self.all, service_recording));
+            let fits = best.is_some_and(|it| belongs_to(it, own, capture, service_recording));
             // Without a failover, the work can only show that it ends with its leader.
             let is_alone = best.is_none() || (fits && base.failovers.is_empty());
-            let is_tested = own.behaviour != Behaviour::Alone || (is_alone && own.stopped_by(scene).is_some());
+            let is_tested =
+                own.behaviour != Behaviour::Alone || (is_alone && own.stopped_by(service_recording).is_some());
             // Without an election, correct turns look like two leaders.
-            let needs_election = capture == Capture::Nothing && own.wins_each_turn(scene);
+            let needs_election = capture == Capture::Nothing && own.wins_each_turn(service_recording);
             let is_fixed = needs_election
                 || told.names_election()
                 || told.draft.is_sampled()
                 || best.is_some_and(|it| it.rank == Rank::Known || (it.has_keys() && capture == Capture::Nothing));
             // The trial has tested its own lines with more faults, and servers repeat many lines that are no work.
             let has_lines = |it: &Signal| {
-                let is_single = own.locks(scene).len() < 2 && own.behaviour != Behaviour::Keyed;
+                let is_single = own.locks(service_recording).len() < 2 && own.behaviour != Behaviour::Keyed;
                 self.setting.are_servers || it.is_released || (it.observe.work.is_some() && is_single)
             };
             let is_leaderless = best.is_none() && !told.names_election() && !told.draft.is_sampled();
@@ -188,11 +192,11 @@ impl Outcome<'_> {
         let is_last_resort = |own: &&Activity| match own.twice() {
             _ if best.is_some() || told.names_election() || own.is_convincing() => false,
             Some(jobs) => !own.track.slots()[jobs.slot].is_whole,
-            None if is_at_start(own, self.all, scene) => true,
+            None if is_at_start(own, self.all, service_recording) => true,
             None => own.track.is_line && own.behaviour == Behaviour::Moves && !own.is_error,
         };
         let of_work = |own: &Activity| {
-            let finding = self.with_work(base, own, capture(own.proposed_value(self.all, scene)));
+            let finding = self.with_work(base, own, capture(own.proposed_value(self.all, service_recording)));
             (Some(own.id), finding)
         };
         let usable = self
@@ -222,7 +226,7 @@ impl Outcome<'_> {
             return None;
         };
         let own = self.all.iter().find(|it| it.id == *id && selected != Some(*id))?;
-        let what = own.twice()?.repetitions(self.scene)?;
+        let what = own.twice()?.repetitions(self.service_recording)?;
         Some(format!(
             "Possible bug: {what}. This plan does not check that, and `splitbrain init --pick 1` does."
         ))
@@ -236,7 +240,9 @@ impl Outcome<'_> {
                 value,
             };
             match subject {
-                Subject::Election(signal) => answers.push((pick(0), with_election(base, signal, self.scene))),
+                Subject::Election(signal) => {
+                    answers.push((pick(0), with_election(base, signal, self.service_recording)))
+                }
                 Subject::Work(id, slots) => {
                     let Some(own) = self.all.iter().find(|it| it.id == *id) else {
                         continue;

@@ -24,7 +24,7 @@ impl Asking {
         self.tracks.update(view);
         if let Course::Watching = self.course {
             trial.guess(view, setting);
-            let all = ranking::activities(self.scene(trial, view));
+            let all = ranking::activities(self.service_recording(trial, view));
             let is_tried = has_trial(trial, best_work(&all), view, setting);
             let has_activity =
                 best_work(&all).is_some() || trial.signals().is_empty() || !recording.requests.is_empty();

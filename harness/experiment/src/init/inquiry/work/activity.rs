@@ -1,6 +1,6 @@
 //! Describes how the replicas share a track.
-use super::scene::{Scene, ends_leader, family};
-use super::stems::regex;
+use super::service_recording::{ServiceRecording, ends_leader, family};
+use super::statement_patterns::regex;
 use super::tracks::{Sample, Track};
 use super::values::{self, Meaning, Values};
 use crate::init::inquiry::grants::Grant;
@@ -68,8 +68,8 @@ pub struct Activity<'a> {
 }
 
 impl<'a> Activity<'a> {
-    pub fn new(id: usize, scene: Scene<'a>, locks: &BTreeSet<&str>) -> Option<Activity<'a>> {
-        let (track, doubtful) = (&scene.tracks.all[id], scene.doubtful_times());
+    pub fn new(id: usize, service_recording: ServiceRecording<'a>, locks: &BTreeSet<&str>) -> Option<Activity<'a>> {
+        let (track, doubtful) = (&service_recording.tracks.all[id], service_recording.doubtful_times());
         let counts = |it: &Sample| {
             !doubtful
                 .iter()
@@ -78,19 +78,19 @@ impl<'a> Activity<'a> {
         let hits = Vec::from_iter(track.hits.iter().filter(|hit| counts(&hit.sample)));
         let samples = Vec::from_iter(hits.iter().map(|&hit| &*hit.sample));
         let first = samples.first()?.host;
-        let is_calm = |pair: &&[&Sample]| {
+        let is_fault_free = |pair: &&[&Sample]| {
             let is_between = |it: &Episode| (pair[0].time..=pair[1].time).contains(&it.start);
-            pair[1].time < scene.calm_until()
-                || (pair[0].host == pair[1].host && !scene.episodes.iter().any(is_between))
+            pair[1].time < service_recording.fault_free_until()
+                || (pair[0].host == pair[1].host && !service_recording.episodes.iter().any(is_between))
         };
         let pauses = samples
             .windows(2)
-            .filter(is_calm)
+            .filter(is_fault_free)
             .map(|pair| pair[1].time - pair[0].time);
         let is_contested = track
             .refused
             .iter()
-            .any(|(host, time)| *host != first && *time < scene.calm_until());
+            .any(|(host, time)| *host != first && *time < service_recording.fault_free_until());
         let mut activity = Activity {
             id,
             track,
@@ -106,12 +106,14 @@ impl<'a> Activity<'a> {
             is_error: track.is_line && words::is_error_report(track.example()),
             is_turn: false,
         };
-        let goes_on = activity.goes_on(scene);
+        let goes_on = activity.goes_on(service_recording);
         if goes_on || track.is_told || track.adds() {
-            activity.values = values::of(track, &hits, scene);
+            activity.values = values::of(track, &hits, service_recording);
         }
-        let has_new_jobs = activity.twice().is_none_or(|jobs| activity.has_new_jobs(jobs, scene));
-        activity.behaviour = activity.classify(goes_on && has_new_jobs, scene);
+        let has_new_jobs = activity
+            .twice()
+            .is_none_or(|jobs| activity.has_new_jobs(jobs, service_recording));
+        activity.behaviour = activity.classify(goes_on && has_new_jobs, service_recording);
         Some(activity)
     }
 
@@ -122,8 +124,12 @@ impl<'a> Activity<'a> {
     }
 
     /// Returns `false` if the replicas only repeat the same jobs one after the other, as they can do with migrations.
-    fn has_new_jobs(&self, jobs: &Values, scene: Scene) -> bool {
-        let firsts = BTreeSet::from_iter(jobs.calm_users(scene).into_values().map(|own| own[0].time));
+    fn has_new_jobs(&self, jobs: &Values, service_recording: ServiceRecording) -> bool {
+        let firsts = BTreeSet::from_iter(
+            jobs.fault_free_users(service_recording)
+                .into_values()
+                .map(|own| own[0].time),
+        );
         let span = firsts.last().zip(firsts.first()).map(|(last, first)| *last - *first);
         span.is_some_and(|span| span * 10 >= self.period * 9)
     }
@@ -132,8 +138,10 @@ impl<'a> Activity<'a> {
         self.samples.iter().map(|it| it.host).collect()
     }
 
-    pub fn calm(&self, scene: Scene) -> &[&'a Sample] {
-        &self.samples[..self.samples.partition_point(|it| it.time < scene.calm_until())]
+    pub fn fault_free(&self, service_recording: ServiceRecording) -> &[&'a Sample] {
+        &self.samples[..self
+            .samples
+            .partition_point(|it| it.time < service_recording.fault_free_until())]
     }
 
     pub fn last(&self) -> &'a Sample {
@@ -141,41 +149,51 @@ impl<'a> Activity<'a> {
     }
 
     /// Returns `true` if the activity is repeated, and if it has not ended by itself.
-    fn goes_on(&self, scene: Scene) -> bool {
+    fn goes_on(&self, service_recording: ServiceRecording) -> bool {
         let repeats = |host: &Name| {
             let own = Vec::from_iter(self.samples.iter().filter(|it| it.host == *host).map(|it| it.time));
             // A standby also repeats what it does at each change of its role.
-            let is_one_reign = |a: &Nanos, b: &Nanos| !scene.episodes.iter().any(|it| (*a..*b).contains(&it.start));
+            let is_one_reign =
+                |a: &Nanos, b: &Nanos| !service_recording.episodes.iter().any(|it| (*a..*b).contains(&it.start));
             own.chunk_by(is_one_reign)
                 .any(|run| run[run.len() - 1] > run[0] + BURST)
         };
         let is_first_process = |it: &&&Sample| {
-            !scene
+            !service_recording
                 .episodes
                 .iter()
                 .any(|own| own.target == it.host && own.start < it.time)
         };
-        let is_recent = |it: &&Sample| it.time + self.period * 2 + BURST > scene.calm_until();
-        let is_repeated = self.hosts().iter().any(repeats) || (self.period > STARTS && self.calm(scene).len() > 1);
+        let is_recent = |it: &&Sample| it.time + self.period * 2 + BURST > service_recording.fault_free_until();
+        let is_repeated =
+            self.hosts().iter().any(repeats) || (self.period > STARTS && self.fault_free(service_recording).len() > 1);
         is_repeated && self.samples.iter().rfind(is_first_process).is_some_and(is_recent)
     }
 
-    fn classify(&self, goes_on: bool, scene: Scene) -> Behaviour {
-        let is_exclusive = scene.is_exclusive(&self.samples);
+    fn classify(&self, goes_on: bool, service_recording: ServiceRecording) -> Behaviour {
+        let is_exclusive = service_recording.is_exclusive(&self.samples);
         let best = self.values.first().map(|it| it.meaning);
-        let (hosts, began_calm) = (self.hosts().len(), !self.calm(scene).is_empty());
+        let (hosts, began_fault_free) = (self.hosts().len(), !self.fault_free(service_recording).is_empty());
         match () {
-            () if !began_calm && (self.track.is_line || hosts == 1) => Behaviour::Passing,
-            () if !goes_on && is_exclusive && began_calm && hosts > 1 => Behaviour::Once,
+            () if !began_fault_free && (self.track.is_line || hosts == 1) => Behaviour::Passing,
+            () if !goes_on && is_exclusive && began_fault_free && hosts > 1 => Behaviour::Once,
             () if !goes_on => Behaviour::Passing,
             () if best == Some(Meaning::Key) => Behaviour::Keyed,
-            () if self.twice().is_some_and(|jobs| self.is_routine(jobs, scene)) => Behaviour::Everyone,
+            () if self
+                .twice()
+                .is_some_and(|jobs| self.is_routine(jobs, service_recording)) =>
+            {
+                Behaviour::Everyone
+            }
             () if self.twice().is_some() => Behaviour::Twice,
             () if hosts == 1 => Behaviour::Alone,
             () if is_exclusive => Behaviour::Moves,
-            () if self.has_own_timers(scene, best == Some(Meaning::Job)) => Behaviour::Everyone,
+            () if self.has_own_timers(service_recording, best == Some(Meaning::Job)) => Behaviour::Everyone,
             () if best == Some(Meaning::Job) => Behaviour::Pool,
-            () if best == Some(Meaning::Unique) || hosts < scene.view.hosts.len() || self.is_steady(scene) => {
+            () if best == Some(Meaning::Unique)
+                || hosts < service_recording.view.hosts.len()
+                || self.is_steady(service_recording) =>
+            {
                 Behaviour::Turns
             }
             () => Behaviour::Everyone,
@@ -183,33 +201,38 @@ impl<'a> Activity<'a> {
     }
 
     /// Returns `true` if each replica goes through all values on its own timer, as it does with a heartbeat.
-    fn is_routine(&self, jobs: &Values, scene: Scene) -> bool {
+    fn is_routine(&self, jobs: &Values, service_recording: ServiceRecording) -> bool {
         let is_of_one_host = |own: &Vec<&Sample>| own.iter().all(|it| it.host == own[0].host);
-        let users = jobs.calm_users(scene);
-        self.has_own_timers(scene, false) && users.values().filter(|own| is_of_one_host(own)).count() * 2 < users.len()
+        let users = jobs.fault_free_users(service_recording);
+        self.has_own_timers(service_recording, false)
+            && users.values().filter(|own| is_of_one_host(own)).count() * 2 < users.len()
     }
 
     /// Returns `true` if each replica keeps its own rhythm. The workers of a queue can have one too, but they get
     /// faster when one of them fails.
-    fn has_own_timers(&self, scene: Scene, needs_fault: bool) -> bool {
-        let fault = scene.episodes.first();
+    fn has_own_timers(&self, service_recording: ServiceRecording, needs_fault: bool) -> bool {
+        let fault = service_recording.episodes.first();
         let keeps_rhythm = |host: &Name| {
             let own = self.samples.iter().filter(|it| it.host == *host).map(|it| it.time);
             let own = own.filter(|time| fault.is_none_or(|it| *time < it.healed));
-            let is_tested = own.clone().filter(|time| *time > scene.calm_until()).count() > 1;
+            let is_tested = own
+                .clone()
+                .filter(|time| *time > service_recording.fault_free_until())
+                .count()
+                > 1;
             fault.is_some_and(|it| it.target == *host) || (is_regular(own) && (is_tested || !needs_fault))
         };
         // Workers that poll a long queue keep their rhythm as well. Their jobs are no times of the day.
         let is_time = |it: &Values| {
             it.seen[0].1.contains(':') || values::bare(it.seen[0].1).parse::<u32>().is_ok_and(|it| it > 1 << 30)
         };
-        self.hosts().len() == scene.view.hosts.len()
-            && scene.view.hosts.iter().all(keeps_rhythm)
+        self.hosts().len() == service_recording.view.hosts.len()
+            && service_recording.view.hosts.iter().all(keeps_rhythm)
             && (!needs_fault || self.values.first().is_some_and(is_time))
     }
 
-    fn is_steady(&self, scene: Scene) -> bool {
-        is_regular(self.calm(scene).iter().map(|it| it.time))
+    fn is_steady(&self, service_recording: ServiceRecording) -> bool {
+        is_regular(self.fault_free(service_recording).iter().map(|it| it.time))
     }
 
     pub fn is_pooled(&self) -> bool {
@@ -237,48 +260,70 @@ impl<'a> Activity<'a> {
     }
 
     /// Returns the fault after which nobody has continued.
-    pub fn stopped_by<'s>(&self, scene: Scene<'s>) -> Option<&'s Episode> {
-        let first = scene.episodes.first().filter(|it| ends_leader(it))?;
-        let was_active = self.calm(scene).last()?.host == first.leader;
-        let had_time = first.end.min(scene.view.now()) > first.start + self.period * 2;
+    pub fn stopped_by<'s>(&self, service_recording: ServiceRecording<'s>) -> Option<&'s Episode> {
+        let first = service_recording.episodes.first().filter(|it| ends_leader(it))?;
+        let was_active = self.fault_free(service_recording).last()?.host == first.leader;
+        let had_time = first.end.min(service_recording.view.now()) > first.start + self.period * 2;
         let is_resumed = self.behaviour == Behaviour::Moves || self.successor(first).is_some();
         (was_active && had_time && !is_resumed).then_some(first)
     }
 
     /// Returns the lasting locks of the replicas that did it before the first fault.
-    pub fn locks<'s>(&self, scene: Scene<'s>) -> Vec<&'s Grant> {
-        let (calm, mut locks) = (self.calm(scene), scene.lasting_locks());
+    pub fn locks<'s>(&self, service_recording: ServiceRecording<'s>) -> Vec<&'s Grant> {
+        let (fault_free, mut locks) = (self.fault_free(service_recording), service_recording.lasting_locks());
         let all = locks.clone();
         // Each replica can register itself with a key of its own.
         let is_registration = |own: &Grant| {
             let alike = all.iter().filter(|it| family(&it.key) == family(&own.key));
-            BTreeSet::from_iter(alike.map(|it| it.holder)).len() == scene.view.hosts.len()
+            BTreeSet::from_iter(alike.map(|it| it.holder)).len() == service_recording.view.hosts.len()
         };
-        locks.retain(|it| calm.iter().any(|own| it.holder.is_none_or(|host| host == own.host)));
+        locks.retain(|it| {
+            fault_free
+                .iter()
+                .any(|own| it.holder.is_none_or(|host| host == own.host))
+        });
         locks.retain(|it| self.behaviour == Behaviour::Keyed || !is_registration(it));
         locks
     }
 
     /// Returns `true` if the replica takes a lock anew for each repetition, so that another one can win the next time.
-    pub fn wins_each_turn(&self, scene: Scene) -> bool {
-        let calm = self.calm(scene);
-        let is_own = |it: &&Grant| calm.last().is_some_and(|last| it.explains((last.time, last.host)));
-        self.locks(scene).is_empty() && scene.view.grants().filter(is_own).any(|it| scene.recurs(it))
+    pub fn wins_each_turn(&self, service_recording: ServiceRecording) -> bool {
+        let fault_free = self.fault_free(service_recording);
+        let is_own = |it: &&Grant| {
+            fault_free
+                .last()
+                .is_some_and(|last| it.explains((last.time, last.host)))
+        };
+        self.locks(service_recording).is_empty()
+            && service_recording
+                .view
+                .grants()
+                .filter(is_own)
+                .any(|it| service_recording.recurs(it))
     }
 
     /// Returns the value that the plan should capture. One replica can win each job of a pool, so that it looks like a
     /// leader. It then has no lasting lock, and competes again for each job.
-    pub fn proposed_value(&self, all: &[Activity], scene: Scene) -> Option<&Values<'a>> {
+    pub fn proposed_value(&self, all: &[Activity], service_recording: ServiceRecording) -> Option<&Values<'a>> {
         let best = self.values.first().filter(|_| !self.is_turn)?;
         let is_claim = |it: &Activity| {
-            it.is_locking && !it.track.is_line && it.calm(scene).len().abs_diff(self.calm(scene).len()) <= 1
+            it.is_locking
+                && !it.track.is_line
+                && it
+                    .fault_free(service_recording)
+                    .len()
+                    .abs_diff(self.fault_free(service_recording).len())
+                    <= 1
         };
-        let competes = || scene.view.grants().any(|it| scene.recurs(it)) || all.iter().any(is_claim);
+        let competes =
+            || service_recording.view.grants().any(|it| service_recording.recurs(it)) || all.iter().any(is_claim);
         let is_proposed = match self.behaviour {
             _ if self.twice().is_some() => true,
             Behaviour::Keyed | Behaviour::Pool => true,
             Behaviour::Moves | Behaviour::Alone => {
-                best.meaning == Meaning::Job && self.locks(scene).is_empty() && (self.track.is_line || competes())
+                best.meaning == Meaning::Job
+                    && self.locks(service_recording).is_empty()
+                    && (self.track.is_line || competes())
             }
             Behaviour::Turns => best.meaning <= Meaning::Repeated,
             _ => matches!(best.meaning, Meaning::Job | Meaning::Repeated),

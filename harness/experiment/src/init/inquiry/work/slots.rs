@@ -1,5 +1,5 @@
 //! Finds the places of the values in a line or a request, and writes a pattern that captures each one.
-use super::stems::regex;
+use super::statement_patterns::regex;
 use crate::init::inquiry::shapes::TIME;
 use crate::init::inquiry::wording::message::message;
 use crate::init::inquiry::wording::tokens::without_tokens;
@@ -50,20 +50,20 @@ impl Slot {
     }
 }
 
-/// Returns the slots of the statement that `stem` matches in `example`.
-pub(super) fn slots(stem: &Regex, example: &str, is_line: bool) -> Vec<Slot> {
-    if stem.capture_names().any(|name| name == Some("key")) {
-        return Vec::from_iter(Slot::new("value", stem.as_str()));
+/// Returns the slots of the statement that `statement_pattern` matches in `example`.
+pub(super) fn slots(statement_pattern: &Regex, example: &str, is_line: bool) -> Vec<Slot> {
+    if statement_pattern.capture_names().any(|name| name == Some("key")) {
+        return Vec::from_iter(Slot::new("value", statement_pattern.as_str()));
     }
-    let mut found = columns(stem, example);
+    let mut found = columns(statement_pattern, example);
     let has_columns = !found.is_empty();
     let text = if is_line { message(example) } else { example.into() };
     let tokens = Vec::from_iter(TOKEN.find_iter(&text));
     let values = tokens.windows(2).filter(|pair| is_value(example, pair[1]));
     // A column can hold JSON.
     let values = values.filter(|pair| !has_columns || example[pair[0].end()..].starts_with("\":"));
-    found.extend((values.take(MAX_SLOTS)).filter_map(|pair| of_token(stem, example, pair, is_line)));
-    let whole = Slot::new("the statement", &format!("(?P<key>{stem}.*)")).filter(|_| !is_line);
+    found.extend((values.take(MAX_SLOTS)).filter_map(|pair| of_token(statement_pattern, example, pair, is_line)));
+    let whole = Slot::new("the statement", &format!("(?P<key>{statement_pattern}.*)")).filter(|_| !is_line);
     found.extend(whole.map(|it| Slot { is_whole: true, ..it }));
     found
 }
@@ -105,25 +105,29 @@ fn without_values(text: &str) -> String {
 }
 
 /// `pair` is the value, after the token that precedes it.
-fn of_token(stem: &Regex, text: &str, pair: &[Match], is_line: bool) -> Option<Slot> {
+fn of_token(statement_pattern: &Regex, text: &str, pair: &[Match], is_line: bool) -> Option<Slot> {
     let (previous, token) = (pair[0], pair[1]);
     // The start of a string would make two jobs equal.
     let value = match text[..token.start()].chars().next_back() {
         Some(quote @ ('\'' | '"')) if !is_line => format!("[^{quote}]+"),
         _ => form(token.as_str()),
     };
-    let (own, group) = (stem.find(text)?, format!("(?P<key>{value})"));
+    let (own, group) = (statement_pattern.find(text)?, format!("(?P<key>{value})"));
     let label = (!is_value(text, previous)).then(|| escape(&text[previous.start()..token.start()]));
     let label = label.map(|label| if is_line { label } else { spaced(&label) });
     let labelled = label.as_ref().map(|label| match token.end() <= own.start() {
-        true => format!(r"\b{label}{group}.*{stem}"),
-        false => format!(r"{stem}.*?\b{label}{group}"),
+        true => format!(r"\b{label}{group}.*{statement_pattern}"),
+        false => format!(r"{statement_pattern}.*?\b{label}{group}"),
     });
     let before = text
         .get(own.start()..token.start())
         .filter(|it| it.len() <= MAX_CONTEXT);
     let literal = before.map(|before| {
-        let anchor = if stem.as_str().starts_with('^') { "^" } else { "" };
+        let anchor = if statement_pattern.as_str().starts_with('^') {
+            "^"
+        } else {
+            ""
+        };
         let after = text.get(token.end()..own.end()).unwrap_or_default();
         format!(
             "{anchor}{}{group}{}",
@@ -143,7 +147,7 @@ fn of_token(stem: &Regex, text: &str, pair: &[Match], is_line: bool) -> Option<S
 }
 
 /// Returns the columns of the first row of an `INSERT`, and then each two neighbours, such as a customer and a month.
-fn columns(stem: &Regex, text: &str) -> Vec<Slot> {
+fn columns(statement_pattern: &Regex, text: &str) -> Vec<Slot> {
     let Some(head) = COLUMNS.captures(text) else {
         return Vec::new();
     };
@@ -153,7 +157,7 @@ fn columns(stem: &Regex, text: &str) -> Vec<Slot> {
             0 => String::new(),
             _ => format!("(?:{COLUMN}, ?){{{position}}}"),
         };
-        let pattern = format!("{stem}.*?{}{skipped}(?P<key>{value})", escape(&head[2]));
+        let pattern = format!("{statement_pattern}.*?{}{skipped}(?P<key>{value})", escape(&head[2]));
         Slot::new(name, &pattern).filter(|slot| slot.find(text).is_some())
     };
     let name = |n: usize| names.get(n).map_or(format!("column {}", n + 1), |it| it.trim().into());

@@ -1,6 +1,6 @@
 //! Sorts the lines and the requests of a service by their statements. A *track* has all that one pattern matches.
 use super::slots::{Slot, slots};
-use super::stems::{self, regex};
+use super::statement_patterns::{self, regex};
 use crate::init::inquiry::recording::View;
 use regex::{Regex, escape};
 use splitbrain_core::writes::{SampledRequest, WriteChange, WriteOutcome};
@@ -105,7 +105,7 @@ pub struct Tracks {
     /// Whether the user has said that the replicas take turns.
     pub are_turns: bool,
     counts: BTreeMap<(bool, String), usize>,
-    stems_of_shapes: BTreeMap<String, Vec<String>>,
+    statement_patterns_of_shapes: BTreeMap<String, Vec<String>>,
     /// Numbers of the lines and of the requests that were read.
     read: (usize, usize),
 }
@@ -123,13 +123,13 @@ impl Tracks {
         };
         for (time, host, line) in view.lines().skip(self.read.0) {
             self.read.0 += 1;
-            let stems = self.stems_of_shapes.entry(line_shape(line));
-            let stems = stems.or_insert_with(|| match PROBE_ANSWER.is_match(line) {
+            let statement_patterns = self.statement_patterns_of_shapes.entry(line_shape(line));
+            let statement_patterns = statement_patterns.or_insert_with(|| match PROBE_ANSWER.is_match(line) {
                 true => Vec::new(),
-                false => stems::of_line(line),
+                false => statement_patterns::of_line(line),
             });
-            let stems = stems.clone();
-            self.add(sample(time, host, line, None), stems);
+            let statement_patterns = statement_patterns.clone();
+            self.add(sample(time, host, line, None), statement_patterns);
         }
         for (time, host, request) in &view.recording.requests[self.read.1..] {
             // Requests between the replicas are their election or their replication.
@@ -137,12 +137,15 @@ impl Tracks {
             if leaves && request.outcome != WriteOutcome::Info {
                 // The name of the sender is a value, also without a digit.
                 let own = escape(host.as_str());
-                let without_name = |stem: String| match own.len() > 2 {
-                    true => stem.replace(&own, "[^ /]+"),
-                    false => stem,
+                let without_name = |statement_pattern: String| match own.len() > 2 {
+                    true => statement_pattern.replace(&own, "[^ /]+"),
+                    false => statement_pattern,
                 };
-                let stems = stems::of_request(request).into_iter().map(without_name).collect();
-                self.add(sample(*time, *host, &request.line, Some(request)), stems);
+                let statement_patterns = statement_patterns::of_request(request)
+                    .into_iter()
+                    .map(without_name)
+                    .collect();
+                self.add(sample(*time, *host, &request.line, Some(request)), statement_patterns);
             }
         }
         self.read.1 = view.recording.requests.len();
@@ -150,16 +153,23 @@ impl Tracks {
         self.all.iter_mut().for_each(|track| track.catch_up(&self.samples));
     }
 
-    fn add(&mut self, sample: Sample, stems: Vec<String>) {
-        for (position, stem) in stems.into_iter().enumerate().filter(|_| !sample.is_refused) {
-            let count = self.counts.entry((sample.is_line, stem.clone())).or_default();
+    fn add(&mut self, sample: Sample, statement_patterns: Vec<String>) {
+        for (position, statement_pattern) in statement_patterns
+            .into_iter()
+            .enumerate()
+            .filter(|_| !sample.is_refused)
+        {
+            let count = self
+                .counts
+                .entry((sample.is_line, statement_pattern.clone()))
+                .or_default();
             *count += 1;
             let is_due = match position {
                 0 => *count == 2,
                 _ => *count == VARIANT_SAMPLES && self.all.iter().filter(|it| it.is_variant).count() < MAX_VARIANTS,
             };
             if is_due && self.all.len() < MAX_TRACKS {
-                self.follow(&stem, sample.is_line, position > 0);
+                self.follow(&statement_pattern, sample.is_line, position > 0);
             }
         }
         self.samples.push(Arc::new(sample));

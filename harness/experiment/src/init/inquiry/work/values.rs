@@ -1,5 +1,5 @@
 //! Judges by its values whether a slot names a job, a key or a fencing token.
-use super::scene::Scene;
+use super::service_recording::ServiceRecording;
 use super::tracks::{Hit, Sample, Track};
 use crate::init::inquiry::correlation::contains_word;
 use crate::init::inquiry::wording::message::message;
@@ -41,11 +41,12 @@ pub struct Values<'a> {
 }
 
 /// Returns the slots whose values differ, the best one first.
-pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], scene: Scene) -> Vec<Values<'a>> {
-    let (calm, later) = hits.split_at(hits.partition_point(|hit| hit.sample.time < scene.calm_until()));
+pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], service_recording: ServiceRecording) -> Vec<Values<'a>> {
+    let (fault_free, later) =
+        hits.split_at(hits.partition_point(|hit| hit.sample.time < service_recording.fault_free_until()));
     // The successor of a key shows only when its lease has ended.
     let later = &later[later.len().saturating_sub(MAX_HITS)..];
-    let hits = Vec::from_iter(calm.iter().take(MAX_HITS).chain(later).copied());
+    let hits = Vec::from_iter(fault_free.iter().take(MAX_HITS).chain(later).copied());
     let mut found: Vec<Values> = Vec::new();
     for (slot, place) in track.slots().iter().enumerate() {
         let seen = Vec::from_iter(
@@ -56,7 +57,7 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], scene: Scene) -> Vec<Va
         let differs = seen.len() == 1 || seen.iter().any(|(_, value)| *value != seen[0].1);
         // A pattern that misses some requests of its kind would hide their repetitions.
         let misses = seen.len() * 10 < hits.len() * if track.is_line { 9 } else { 10 };
-        if place.is_whole && !misses && track.adds() && !differs && is_repetition(&seen, scene) {
+        if place.is_whole && !misses && track.adds() && !differs && is_repetition(&seen, service_recording) {
             let meaning = Meaning::Twice;
             found.push(Values { slot, meaning, seen });
             continue;
@@ -64,7 +65,7 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], scene: Scene) -> Vec<Va
             continue;
         }
         let before = place.regex.as_str().split("(?P<key>").next().unwrap_or_default();
-        let meaning = meaning(&seen, track.is_line && precedes_job_id(before), scene);
+        let meaning = meaning(&seen, track.is_line && precedes_job_id(before), service_recording);
         let is_needed = |part: &usize| {
             let is_partial = |it: &Values| !matches!(it.meaning, Meaning::Job | Meaning::Unique) && !is_clock(&it.seen);
             found
@@ -78,7 +79,7 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], scene: Scene) -> Vec<Va
         }
     }
     for n in 0..found.len() {
-        if found[n].meaning >= Meaning::Repeated && ran_twice(&found[n], &found, track, calm, scene) {
+        if found[n].meaning >= Meaning::Repeated && ran_twice(&found[n], &found, track, fault_free, service_recording) {
             found[n].meaning = Meaning::Twice;
         }
     }
@@ -90,13 +91,17 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], scene: Scene) -> Vec<Va
 
 impl<'a> Values<'a> {
     /// Returns the samples before the first fault, by their values.
-    pub fn calm_users(&self, scene: Scene) -> BTreeMap<&'a str, Vec<&'a Sample>> {
-        users(&self.seen[..self.seen.partition_point(|it| it.0.time < scene.calm_until())])
+    pub fn fault_free_users(&self, service_recording: ServiceRecording) -> BTreeMap<&'a str, Vec<&'a Sample>> {
+        users(
+            &self.seen[..self
+                .seen
+                .partition_point(|it| it.0.time < service_recording.fault_free_until())],
+        )
     }
 
     /// Says which jobs several replicas have done before any fault.
-    pub fn repetitions(&self, scene: Scene) -> Option<String> {
-        let users = self.calm_users(scene);
+    pub fn repetitions(&self, service_recording: ServiceRecording) -> Option<String> {
+        let users = self.fault_free_users(service_recording);
         let repeated = Vec::from_iter(users.iter().filter(|(_, own)| hosts(own) > 1));
         let (value, own) = repeated.iter().min_by_key(|(_, own)| own[0].time)?;
         let names = splitbrain_core::name::format_list(BTreeSet::from_iter(own.iter().map(|it| it.host)));
@@ -123,23 +128,33 @@ fn hosts(samples: &[&Sample]) -> usize {
 }
 
 /// Returns `true` if several replicas have sent the requests before any fault, and none of them twice.
-fn is_repetition(seen: &[(&Sample, &str)], scene: Scene) -> bool {
-    let calm = Vec::from_iter(seen.iter().map(|it| it.0).filter(|it| it.time < scene.calm_until()));
-    calm.len() > 1 && hosts(&calm) == calm.len()
+fn is_repetition(seen: &[(&Sample, &str)], service_recording: ServiceRecording) -> bool {
+    let fault_free = Vec::from_iter(
+        seen.iter()
+            .map(|it| it.0)
+            .filter(|it| it.time < service_recording.fault_free_until()),
+    );
+    fault_free.len() > 1 && hosts(&fault_free) == fault_free.len()
 }
 
 /// Returns `true` if the values of `own` are jobs, although some occur on several replicas. A customer or a status
 /// occurs more often than there are replicas.
-fn ran_twice(own: &Values, all: &[Values], track: &Track, calm: &[&Hit], scene: Scene) -> bool {
-    let users = own.calm_users(scene);
+fn ran_twice(
+    own: &Values,
+    all: &[Values],
+    track: &Track,
+    fault_free: &[&Hit],
+    service_recording: ServiceRecording,
+) -> bool {
+    let users = own.fault_free_users(service_recording);
     let (values, has) = (users.keys().copied(), |meaning| {
         all.iter().any(|it| it.meaning == meaning)
     });
     // Where a lock decides each job, the replicas that do not get it can log the job too.
     let has_lock = |&(own, value): &(&Sample, &str)| {
-        (scene.view.grants()).any(|it| contains_word(&it.key, value) && it.explains((own.time, own.host)))
+        (service_recording.view.grants()).any(|it| contains_word(&it.key, value) && it.explains((own.time, own.host)))
     };
-    let is_job_line = || match scene.view.grants().any(|it| scene.recurs(it)) {
+    let is_job_line = || match service_recording.view.grants().any(|it| service_recording.recurs(it)) {
         true => own.seen.iter().filter(|it| has_lock(it)).count() * 2 > own.seen.len(),
         false => names_job(&message(track.example())),
     };
@@ -160,10 +175,10 @@ fn ran_twice(own: &Values, all: &[Values], track: &Track, calm: &[&Hit], scene: 
     let is_rare = |hit: &&Hit| {
         let count = counts.entry(track.value(hit, own.slot).map(String::from)).or_default();
         *count += 1;
-        *count <= scene.view.hosts.len()
+        *count <= service_recording.view.hosts.len()
     };
     // Beside the number of an item, that of its batch is no job.
-    is_named && (is_once_each || !has(Meaning::Job)) && calm.iter().all(is_rare)
+    is_named && (is_once_each || !has(Meaning::Job)) && fault_free.iter().all(is_rare)
 }
 
 /// The capitals of a time do not make it an id.
@@ -171,8 +186,8 @@ fn is_id(value: &str) -> bool {
     value.len() >= MIN_ID_BYTES && value.contains(|c: char| c.is_ascii_alphabetic() && !matches!(c, 'T' | 'Z'))
 }
 
-fn names_lock(value: &str, scene: Scene) -> bool {
-    scene.view.grants().any(|it| contains_word(&it.key, value))
+fn names_lock(value: &str, service_recording: ServiceRecording) -> bool {
+    service_recording.view.grants().any(|it| contains_word(&it.key, value))
 }
 
 /// Returns `true` if each leader has repeated one number, and each successor has a higher one.
@@ -205,16 +220,16 @@ pub fn bare(value: &str) -> &str {
 }
 
 /// `is_job_id` says that the words before the value call it the id of a job.
-fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, scene: Scene) -> Meaning {
+fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, service_recording: ServiceRecording) -> Meaning {
     let users = users(seen);
-    let is_calm = |it: &&&Sample| it.time < scene.calm_until();
+    let is_fault_free = |it: &&&Sample| it.time < service_recording.fault_free_until();
     // The job that a fault interrupts can run again. A counter of each process repeats more values.
-    let is_unique = users.values().all(|it| it.iter().filter(is_calm).count() < 2)
-        && seen.len() - users.len() <= scene.episodes.len().min(1)
+    let is_unique = users.values().all(|it| it.iter().filter(is_fault_free).count() < 2)
+        && seen.len() - users.len() <= service_recording.episodes.len().min(1)
         && (users[bare(seen[0].1)].len() == 1 || seen.len() < 3);
     // The producer of a queue creates each id, so it would not repeat one even without a lock.
     let is_known_elsewhere = |&(own, value): &(&Sample, &str)| {
-        let (id, mut all) = (bare(value), scene.tracks.samples.iter());
+        let (id, mut all) = (bare(value), service_recording.tracks.samples.iter());
         is_id(id) && all.any(|it| it.host != own.host && it.time < own.time && it.text.contains(id))
     };
     // Of frequent work, only the first samples are complete.
@@ -224,23 +239,27 @@ fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, scene: Scene) -> Meaning {
         .or_else(|| usual_step(first_values()))
         .is_some();
     // A leader can create the ids itself.
-    let is_shared = !scene.is_exclusive(&Vec::from_iter(seen.iter().map(|it| it.0)));
-    let has_locks = || users.len() > 2 && first_values().all(|it| names_lock(it, scene));
+    let is_shared = !service_recording.is_exclusive(&Vec::from_iter(seen.iter().map(|it| it.0)));
+    let has_locks = || users.len() > 2 && first_values().all(|it| names_lock(it, service_recording));
     match () {
         () if is_clock(seen) => Meaning::Other,
         () if is_unique && (is_sequence || (is_job_id && is_shared) || has_locks()) => Meaning::Job,
         () if is_unique && seen.iter().take(8).any(is_known_elsewhere) => Meaning::Job,
         () if is_unique => Meaning::Unique,
-        () if seen.len() >= users.len() * 2 && are_keys(&users, scene) => Meaning::Key,
+        () if seen.len() >= users.len() * 2 && are_keys(&users, service_recording) => Meaning::Key,
         () if !is_shared && is_token(seen) => Meaning::Token,
         () if users.values().all(is_once_each) => Meaning::Repeated,
         () => Meaning::Other,
     }
 }
 
-fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, scene: Scene) -> bool {
-    let owner = |own: &Vec<&Sample>| own.first().filter(|it| it.time < scene.calm_until()).map(|it| it.host);
-    let locks = scene.lasting_locks();
+fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, service_recording: ServiceRecording) -> bool {
+    let owner = |own: &Vec<&Sample>| {
+        own.first()
+            .filter(|it| it.time < service_recording.fault_free_until())
+            .map(|it| it.host)
+    };
+    let locks = service_recording.lasting_locks();
     let is_in_name = |value: &&str| {
         locks
             .iter()
@@ -250,11 +269,11 @@ fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, scene: Scene) -> bool {
     let has_moved = users.values().any(|own| own.iter().any(|it| it.host != own[0].host));
     let lasts = |own: &Vec<&Sample>| own[own.len() - 1].time > own[0].time + Nanos::secs(1);
     // Locks can have only numbers.
-    let has_locks =
-        users.keys().all(is_in_name) || (users.len() == locks.len() && users.len() != scene.view.hosts.len());
+    let has_locks = users.keys().all(is_in_name)
+        || (users.len() == locks.len() && users.len() != service_recording.view.hosts.len());
     users
         .values()
-        .all(|own| scene.is_exclusive(own) && lasts(own) && owner(own).is_some())
+        .all(|own| service_recording.is_exclusive(own) && lasts(own) && owner(own).is_some())
         && ((locks.len() > 1 && has_locks)
             || (is_spread && has_moved && users.values().flatten().count() >= MIN_KEY_HITS))
 }

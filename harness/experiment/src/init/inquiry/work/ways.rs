@@ -1,7 +1,7 @@
 //! Recognizes work without a leader: turns under a short lock, and jobs at the start.
 
 use super::activity::{Activity, Behaviour};
-use super::scene::Scene;
+use super::service_recording::ServiceRecording;
 use super::tracks::Sample;
 use super::values::Meaning;
 use crate::init::inquiry::correlation::contains_word;
@@ -25,9 +25,9 @@ const MIN_PERIOD: Nanos = Nanos::secs(2);
 type Turn<'l, 'a> = &'l [&'a Sample];
 
 /// Returns the turns before the first fault.
-fn turns<'l, 'a>(own: &'l Activity<'a>, scene: Scene) -> Vec<Turn<'l, 'a>> {
+fn turns<'l, 'a>(own: &'l Activity<'a>, service_recording: ServiceRecording) -> Vec<Turn<'l, 'a>> {
     let is_close = |gap: Nanos| own.period > RARE && gap * 8 < own.period;
-    Vec::from_iter((own.calm(scene)).chunk_by(|a, b| a.host == b.host && is_close(b.time - a.time)))
+    Vec::from_iter((own.fault_free(service_recording)).chunk_by(|a, b| a.host == b.host && is_close(b.time - a.time)))
 }
 
 /// Returns the time around a turn in which its other requests and lines lie.
@@ -37,20 +37,24 @@ fn surroundings(turn: Turn, own: &Activity) -> std::ops::RangeInclusive<Nanos> {
 }
 
 /// Returns `true` if the replicas take a lock anew for each repetition of `own`.
-pub fn takes_turns(own: &Activity, all: &[Activity], scene: Scene) -> bool {
+pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> bool {
     let is_work = !own.is_locking && !own.is_error && own.behaviour != Behaviour::Passing;
-    let has_value = own.proposed_value(all, scene).is_some();
-    if is_work && scene.tracks.are_turns {
+    let has_value = own.proposed_value(all, service_recording).is_some();
+    if is_work && service_recording.tracks.are_turns {
         // The values of a counter look like jobs.
         return !has_value || !(own.track.adds() || own.track.is_line);
-    } else if !is_work || has_value || !own.locks(scene).is_empty() {
+    } else if !is_work || has_value || !own.locks(service_recording).is_empty() {
         return false;
     }
-    let turns = turns(own, scene);
+    let turns = turns(own, service_recording);
     let claims = all.iter().filter(|it| it.is_locking && !it.track.is_line);
-    let claims = Vec::from_iter(claims.flat_map(|it| it.calm(scene)));
+    let claims = Vec::from_iter(claims.flat_map(|it| it.fault_free(service_recording)));
     let alternates = turns.windows(2).filter(|it| it[0][0].host != it[1][0].host).count() >= 3;
-    let recurring = scene.view.grants().filter(|it| scene.recurs(it)).count();
+    let recurring = service_recording
+        .view
+        .grants()
+        .filter(|it| service_recording.recurs(it))
+        .count();
     // A leader renews its lease between its turns too.
     let is_enclosed = |pair: &[Turn]| {
         let (host, near) = (pair[0][0].host, surroundings(pair[0], own));
@@ -84,11 +88,11 @@ fn period(turns: &[Turn], own: &Activity) -> Option<Nanos> {
 }
 
 /// Returns `true` if the turns have been watched for long enough to tell their period.
-pub fn is_settled(own: &Activity, scene: Scene) -> bool {
-    let turns = turns(own, scene);
+pub fn is_settled(own: &Activity, service_recording: ServiceRecording) -> bool {
+    let turns = turns(own, service_recording);
     let has_ended = turns
         .last()
-        .is_some_and(|it| scene.view.now() > *surroundings(it, own).end());
+        .is_some_and(|it| service_recording.view.now() > *surroundings(it, own).end());
     match own.period > RARE {
         true => has_ended && (period(&turns, own).is_some() || turns.len() > 5),
         false => turns.len() > 8,
@@ -96,27 +100,27 @@ pub fn is_settled(own: &Activity, scene: Scene) -> bool {
 }
 
 /// Returns `true` if a lock may be that of a rare turn, whose end or whose repetition is still to come.
-pub fn may_recur(all: &[Activity], scene: Scene) -> bool {
+pub fn may_recur(all: &[Activity], service_recording: ServiceRecording) -> bool {
     let has_work = |from: Nanos, to: Nanos| {
         let writes = all.iter().filter(|it| !it.is_locking && !it.track.is_line);
         writes
             .flat_map(|it| &it.samples)
             .any(|it| (from..to).contains(&it.time))
     };
-    let is_rare_turn = scene.view.grants().last().is_some_and(|it| match it.end {
-        Nanos::MAX => it.is_permanent && scene.view.now() < it.start.1 + USUAL_TIMEOUT,
-        end => !scene.recurs(it) && has_work(it.start.1, end),
+    let is_rare_turn = service_recording.view.grants().last().is_some_and(|it| match it.end {
+        Nanos::MAX => it.is_permanent && service_recording.view.now() < it.start.1 + USUAL_TIMEOUT,
+        end => !service_recording.recurs(it) && has_work(it.start.1, end),
     });
-    is_rare_turn && !all.iter().any(|it| is_at_start(it, all, scene))
+    is_rare_turn && !all.iter().any(|it| is_at_start(it, all, service_recording))
 }
 
 /// Returns a pattern for the read of the written object that precedes most writes. A read before the lock is no begin.
-fn preceding_read(own: &Activity, scene: Scene) -> Option<String> {
+fn preceding_read(own: &Activity, service_recording: ServiceRecording) -> Option<String> {
     let head = String::from_iter(own.track.example().split_inclusive(' ').take(3));
     let is_own = |it: &StepEvent| !it.object().is_empty() && !it.is_commit() && contains_word(&head, it.object());
     let (mut reads, mut writes) = (Vec::new(), 0);
-    for host in scene.view.hosts {
-        let steps = scene.view.recording.steps.iter().filter(|it| it.0 == *host);
+    for host in service_recording.view.hosts {
+        let steps = service_recording.view.recording.steps.iter().filter(|it| it.0 == *host);
         let mut steps = Vec::from_iter(steps.map(|it| &it.1));
         steps.sort_by_key(|it| it.sent);
         for (position, _) in steps.iter().enumerate().filter(|(_, it)| is_own(it) && !it.reads) {
@@ -132,14 +136,20 @@ fn preceding_read(own: &Activity, scene: Scene) -> Option<String> {
 }
 
 /// Returns the lines that occur once in each turn, in their order, and whether each one precedes the work.
-fn lines_of_turns(turns: &[Turn], own: &Activity, all: &[Activity], scene: Scene) -> Vec<(String, bool)> {
+fn lines_of_turns(
+    turns: &[Turn],
+    own: &Activity,
+    all: &[Activity],
+    service_recording: ServiceRecording,
+) -> Vec<(String, bool)> {
     let lines = all
         .iter()
         .filter(|it| it.track.is_line && !it.track.is_variant && !it.is_error && it.id != own.id);
     let is_once_each = |line: &&Activity| {
         let fits =
             |(it, turn): (&&Sample, &Turn)| it.host == turn[0].host && surroundings(turn, own).contains(&it.time);
-        line.calm(scene).len() == turns.len() && line.calm(scene).iter().zip(turns).all(fits)
+        line.fault_free(service_recording).len() == turns.len()
+            && line.fault_free(service_recording).iter().zip(turns).all(fits)
     };
     let mut lines = Vec::from_iter(
         lines
@@ -153,30 +163,40 @@ fn lines_of_turns(turns: &[Turn], own: &Activity, all: &[Activity], scene: Scene
 
 /// Returns `true` if the other replicas were refused at each turn. Each one then has its own timer, and the lock only
 /// keeps the turns apart.
-fn is_contested(turns: &[Turn], own: &Activity, scene: Scene) -> bool {
+fn is_contested(turns: &[Turn], own: &Activity, service_recording: ServiceRecording) -> bool {
     turns.iter().all(|turn| {
-        let refused = scene
+        let refused = service_recording
             .tracks
             .samples
             .iter()
             .filter(|it| it.is_refused && it.host != turn[0].host);
         let mut in_turn = refused.filter(|it| surroundings(turn, own).contains(&it.time));
-        in_turn.any(|it| scene.view.grants().any(|lock| contains_word(&it.text, &lock.key)))
+        in_turn.any(|it| {
+            service_recording
+                .view
+                .grants()
+                .any(|lock| contains_word(&it.text, &lock.key))
+        })
     })
 }
 
 /// Returns the keys for turns of `own`. The table has `begins`, and in `work` the line that counts the turns if one
 /// turn repeats the work.
-pub fn of_turns(own: &Activity, all: &[Activity], scene: Scene) -> (Way, Observe) {
-    let turns = turns(own, scene);
-    let lines = lines_of_turns(&turns, own, all, scene);
+pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> (Way, Observe) {
+    let turns = turns(own, service_recording);
+    let lines = lines_of_turns(&turns, own, all, service_recording);
     let (repeats, first_line) = (turns.iter().any(|it| it.len() > 1), lines.iter().rfind(|it| it.1));
     let counter = lines.iter().find(|it| !it.1).filter(|_| repeats && !own.track.is_line);
-    let is_promised = (!repeats || counter.is_some()) && !is_contested(&turns, own, scene);
+    let is_promised = (!repeats || counter.is_some()) && !is_contested(&turns, own, service_recording);
     let period = period(&turns, own).filter(|_| is_promised);
-    let read = preceding_read(own, scene).filter(|_| !own.track.is_line);
+    let read = preceding_read(own, service_recording).filter(|_| !own.track.is_line);
     let begins = read.or(first_line.filter(|_| own.period > RARE).map(|it| it.0.clone()));
-    let locks = Vec::from_iter(scene.view.grants().filter(|it| scene.recurs(it) || own.period > RARE));
+    let locks = Vec::from_iter(
+        service_recording
+            .view
+            .grants()
+            .filter(|it| service_recording.recurs(it) || own.period > RARE),
+    );
     let lease = locks.iter().filter_map(|it| it.ttl).filter(|it| *it <= MAX_LEASE).max();
     let unstated = USUAL_TIMEOUT.max(period.filter(|_| locks.is_empty()).unwrap_or_default());
     let way = Way {
@@ -205,33 +225,38 @@ pub fn have_all_finished(view: View) -> bool {
 }
 
 /// Returns `true` if `own` adds some jobs at the start, in a program that has a lock.
-pub fn is_at_start(own: &Activity, all: &[Activity], scene: Scene) -> bool {
+pub fn is_at_start(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> bool {
     let has_jobs = own
         .values
         .first()
         .is_some_and(|it| matches!(it.meaning, Meaning::Job | Meaning::Twice));
-    let has_lock = scene.view.grants().next().is_some() || all.iter().any(|it| it.is_locking && !it.track.is_line);
-    has_jobs && has_lock && own.track.adds() && !own.is_locking && of_start(own, all, scene).is_some()
+    let has_lock =
+        service_recording.view.grants().next().is_some() || all.iter().any(|it| it.is_locking && !it.track.is_line);
+    has_jobs && has_lock && own.track.adds() && !own.is_locking && of_start(own, all, service_recording).is_some()
 }
 
 /// Returns the keys for work that has ended, and the key `started`, if each replica has then logged the end of its
 /// start.
-pub fn of_start(own: &Activity, all: &[Activity], scene: Scene) -> Option<(Way, Option<String>)> {
+pub fn of_start(
+    own: &Activity,
+    all: &[Activity],
+    service_recording: ServiceRecording,
+) -> Option<(Way, Option<String>)> {
     let first = own
-        .calm(scene)
+        .fault_free(service_recording)
         .first()
         .filter(|_| own.behaviour == Behaviour::Passing)?;
     let ends_start = |line: &&Activity| {
         let follows = |it: &&Sample| {
-            own.calm(scene)
+            own.fault_free(service_recording)
                 .iter()
                 .all(|job| job.host != it.host || job.time < it.time + RARE)
         };
-        let (calm, replicas) = (line.calm(scene), scene.view.hosts);
-        calm.len() == replicas.len()
-            && replicas.iter().all(|host| calm.iter().any(|it| it.host == *host))
-            && calm.iter().all(follows)
-            && calm[calm.len() - 1].time >= first.time
+        let (fault_free, replicas) = (line.fault_free(service_recording), service_recording.view.hosts);
+        fault_free.len() == replicas.len()
+            && replicas.iter().all(|host| fault_free.iter().any(|it| it.host == *host))
+            && fault_free.iter().all(follows)
+            && fault_free[fault_free.len() - 1].time >= first.time
     };
     let lines = all
         .iter()
@@ -239,7 +264,7 @@ pub fn of_start(own: &Activity, all: &[Activity], scene: Scene) -> Option<(Way, 
     let plain = lines.filter(|it| it.behaviour == Behaviour::Passing && it.track.regex.captures_len() == 1);
     let last = plain
         .filter(ends_start)
-        .max_by_key(|it| it.calm(scene).last().map(|it| it.time))?;
+        .max_by_key(|it| it.fault_free(service_recording).last().map(|it| it.time))?;
     let way = Way {
         shape: WorkShape::Once,
         period: None,

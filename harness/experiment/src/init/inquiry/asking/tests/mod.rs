@@ -8,7 +8,7 @@ use crate::init::inquiry::{Hints, Inquiry, Member, Setting, Step, Told};
 use crate::init::plan::drafted;
 use crate::plan_file::parse;
 use regex::Regex;
-use splitbrain_core::deploy::{Observe, Sighting};
+use splitbrain_core::deploy::{Observation, Observe};
 use splitbrain_core::writes::{SampledRequest, WriteChange, WriteOutcome, WriteProtocol};
 use splitbrain_core::{Body, FaultKind, Nanos, Plan, UnsolicitedEvent, Validity};
 use splitbrain_systems::definitions::probe;
@@ -49,13 +49,13 @@ fn body(host: usize, line: String) -> Body {
             let (_, address, state) = line.split(' ').fold(("", "", ""), |(_, b, c), word| (b, c, word));
             let (url, place) = (probe::ADDRESSES.into(), probe::place_of(address.parse().ok()));
             let value = if state == "up" { probe::LEADER } else { "" }.into();
-            let (host, sighting) = (name(host), Box::new(Sighting::Field { url, place, value }));
-            return Body::Surveyed { host, sighting };
+            let (host, observation) = (name(host), Box::new(Observation::Field { url, place, value }));
+            return Body::Surveyed { host, observation };
         }
         _ => {
             return Body::Surveyed {
                 host: name(host),
-                sighting: Box::new(Sighting::Line(line)),
+                observation: Box::new(Observation::Line(line)),
             };
         }
     };
@@ -134,7 +134,7 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
     let mut inquiry = Inquiry::new((0..3).map(member).collect(), setting);
     let (mut members, mut fault, mut asked) = (vec![0, 1, 2], None::<(usize, u64)>, None);
     let mut bodies = Vec::from_iter((0..3).flat_map(start));
-    let (mut calm, mut is_calm) = (Vec::new(), true);
+    let (mut fault_free, mut is_fault_free) = (Vec::new(), true);
     for second in 1..900 {
         members.retain(|host| fault.is_none_or(|(own, since)| own != *host || second < since + LEASE));
         for host in (0..3).filter(|host| fault.is_none_or(|(own, _)| own != *host)) {
@@ -152,13 +152,13 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
         }
         for event in bodies.drain(..).map(|it| event(second * 10, it)) {
             inquiry.apply_event(&event);
-            calm.extend(is_calm.then_some(event));
+            fault_free.extend(is_fault_free.then_some(event));
         }
         inquiry.apply_event(&event(second * 10 + 5, Body::Episode { number: 1 }));
         for step in inquiry.advance() {
             match step {
                 Step::Inject(kind, host) => {
-                    is_calm = false;
+                    is_fault_free = false;
                     fault = (0..3).find(|n| name(*n) == host).map(|n| (n, second));
                     let ends = matches!(kind, FaultKind::Kill | FaultKind::Terminate);
                     bodies.extend(ends.then(|| Body::Exited {
@@ -176,7 +176,7 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
                 Step::Show(_) => asked = Some(second),
                 Step::Say(_) => {}
                 Step::Finish => {
-                    let discovery = Discovery::judged(inquiry.into_findings().remove(0), draft, draft, &calm);
+                    let discovery = Discovery::judged(inquiry.into_findings().remove(0), draft, draft, &fault_free);
                     let text = discovery.plan_text(draft, "".as_ref());
                     let observe = drafted(&discovery.plan(draft));
                     return Seen {

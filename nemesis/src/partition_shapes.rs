@@ -1,5 +1,5 @@
 //! Computes which links to block for each type (*shape*) of network partition. Jepsen calls a set of blocked links a
-//! grudge.
+//! partition shape.
 //!
 //! A link connects two hosts in one direction. All partition shapes except `one-way` and `single-link` block both
 //! directions between two hosts. A one-way partition can reveal bugs in a failure detector that checks only incoming

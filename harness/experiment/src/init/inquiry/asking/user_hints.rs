@@ -1,14 +1,14 @@
 //! Finds the activities that the hints and the draft name.
 use crate::init::inquiry::hints::{Told, pattern};
 use crate::init::inquiry::work::activity::{Activity, Behaviour};
-use crate::init::inquiry::work::scene::Scene;
+use crate::init::inquiry::work::service_recording::ServiceRecording;
 use crate::init::inquiry::work::tracks::Tracks;
 use crate::init::inquiry::work::values::{Meaning, Values};
 use crate::init::inquiry::work::ways::is_at_start;
 use regex::Regex;
 
 /// Work or a job that the user has named.
-pub(super) struct Wish {
+pub(super) struct UserHint {
     regex: Regex,
     /// Longest word of the hint, in lower case.
     word: String,
@@ -17,8 +17,8 @@ pub(super) struct Wish {
     pub is_job: bool,
 }
 
-/// Returns the wishes, and adds their tracks.
-pub(super) fn wishes(told: &Told, tracks: &mut Tracks) -> Vec<Wish> {
+/// Returns the user hints, and adds their tracks.
+pub(super) fn user_hints(told: &Told, tracks: &mut Tracks) -> Vec<UserHint> {
     let mut follow = |pattern: &str, is_line| {
         let id = tracks.follow(pattern, is_line, true)?;
         tracks.all[id].is_told = true;
@@ -31,7 +31,7 @@ pub(super) fn wishes(told: &Told, tracks: &mut Tracks) -> Vec<Wish> {
         let word = hint.split(|c: char| !c.is_alphabetic()).max_by_key(|it| it.len());
         let (word, drafted) = (word.unwrap_or_default().to_lowercase(), None);
         follow(&own, false);
-        found.extend(follow(&own, true).map(|(_, regex)| Wish {
+        found.extend(follow(&own, true).map(|(_, regex)| UserHint {
             regex,
             word,
             drafted,
@@ -48,7 +48,7 @@ pub(super) fn wishes(told: &Told, tracks: &mut Tracks) -> Vec<Wish> {
         && let Some((id, regex)) = follow(&own.replace("<job>", "<key>"), is_line)
     {
         let (word, drafted) = (String::new(), Some(id));
-        found.push(Wish {
+        found.push(UserHint {
             regex,
             word,
             drafted,
@@ -70,7 +70,7 @@ fn repeats_later(activity: &Activity, job: &Values) -> bool {
     })
 }
 
-impl Wish {
+impl UserHint {
     /// Returns the best activity that fits. A hint names a statement rather than one of its values.
     pub fn find<'l, 'a>(&self, all: &'l [Activity<'a>]) -> Option<&'l Activity<'a>> {
         let fits = |it: &&Activity| match self.drafted {
@@ -123,15 +123,24 @@ impl Wish {
     }
 
     /// Returns the value that the plan captures. Work on all replicas at once is a bug, and no pool.
-    pub fn value<'l, 'a>(&self, own: &'l Activity<'a>, all: &[Activity], scene: Scene) -> Option<&'l Values<'a>> {
+    pub fn value<'l, 'a>(
+        &self,
+        own: &'l Activity<'a>,
+        all: &[Activity],
+        service_recording: ServiceRecording,
+    ) -> Option<&'l Values<'a>> {
         match self.is_job {
             true => self.job(own),
-            false => own.proposed_value(all, scene).filter(|it| match self.drafted {
-                Some(_) => it.meaning == Meaning::Key,
-                None if own.behaviour == Behaviour::Turns => own.locks(scene).is_empty(),
-                None if own.behaviour == Behaviour::Passing => own.twice().is_some() || is_at_start(own, all, scene),
-                None => own.behaviour <= Behaviour::Alone,
-            }),
+            false => own
+                .proposed_value(all, service_recording)
+                .filter(|it| match self.drafted {
+                    Some(_) => it.meaning == Meaning::Key,
+                    None if own.behaviour == Behaviour::Turns => own.locks(service_recording).is_empty(),
+                    None if own.behaviour == Behaviour::Passing => {
+                        own.twice().is_some() || is_at_start(own, all, service_recording)
+                    }
+                    None => own.behaviour <= Behaviour::Alone,
+                }),
         }
     }
 }

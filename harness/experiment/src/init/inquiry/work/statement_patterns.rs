@@ -1,4 +1,4 @@
-//! Derives patterns from one line or request. A *stem* matches the same statement with other values.
+//! Derives patterns from one line or request. A *statement pattern* matches the same statement with other values.
 use crate::init::inquiry::shapes::TIME;
 use crate::init::inquiry::wording::message::{message, message_field};
 use crate::init::inquiry::wording::phrases::Phrase;
@@ -24,16 +24,16 @@ static TAG: LazyLock<Regex> = LazyLock::new(|| regex(r#"'[A-Za-z_.-]{3,40}'|: ?"
 const MAX_TAGS: usize = 2;
 const MAX_PREFIX: usize = 100;
 
-/// Returns the usual stem of a line, and a narrower one.
+/// Returns the usual statement pattern of a line, and a narrower one.
 pub(super) fn of_line(line: &str) -> Vec<String> {
     let text = message_field(line).map_or_else(|| message(line), String::from);
     let phrases = [Phrase::whole(&LINE_VALUE.replace_all(&text, "\t")), Phrase::whole(line)];
-    let mut stems = Vec::from_iter(phrases.iter().filter(|it| !it.is_empty()).map(Phrase::pattern));
-    stems.dedup();
-    stems
+    let mut statement_patterns = Vec::from_iter(phrases.iter().filter(|it| !it.is_empty()).map(Phrase::pattern));
+    statement_patterns.dedup();
+    statement_patterns
 }
 
-/// Returns the usual stem of a request, and then wider and narrower ones.
+/// Returns the usual statement pattern of a request, and then wider and narrower ones.
 pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
     let line = request.line.as_str();
     let words = Vec::from_iter(line.split(' ').take(4));
@@ -45,7 +45,7 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
     };
     let values = LITERAL.find(line).map(|it| it.range()).into_iter().chain(tokens(line));
     let constant = prefix(&line[..values.map(|it| it.start).min().unwrap_or(line.len())]);
-    let mut stems = match (request.protocol, &words[..]) {
+    let mut statement_patterns = match (request.protocol, &words[..]) {
         (WriteProtocol::Redis, ["EVALSHA", hash, _, key]) => {
             vec![
                 format!(r"^EVAL.* \d+ {}", target(key)),
@@ -59,8 +59,8 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
         ) => {
             let place = place.split('?').next().unwrap_or(place);
             let parent = place.rfind([':', '/']).map(|end| &place[..=end]);
-            let stem = |place| format!("^{} {}", escape(verb), target(place));
-            std::iter::once(place).chain(parent).map(stem).collect()
+            let statement_pattern = |place| format!("^{} {}", escape(verb), target(place));
+            std::iter::once(place).chain(parent).map(statement_pattern).collect()
         }
         _ => {
             let kind = request.kind.split(" (").next().unwrap_or_default();
@@ -73,10 +73,13 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
             vec![usual, constant]
         }
     };
-    let usual = stems[0].clone();
+    let usual = statement_patterns[0].clone();
     let tags = TAG.find_iter(line).take(MAX_TAGS);
-    stems.extend(tags.map(|tag| format!("{usual}.*{}", escape(tag.as_str()))));
-    stems.iter().map(|stem| without_tokens(stem, line)).collect()
+    statement_patterns.extend(tags.map(|tag| format!("{usual}.*{}", escape(tag.as_str()))));
+    statement_patterns
+        .iter()
+        .map(|statement_pattern| without_tokens(statement_pattern, line))
+        .collect()
 }
 
 /// Returns the pattern of a key or a path. It does not match a longer name.

@@ -27,7 +27,7 @@ use crate::takeovers::Takeovers;
 use splitbrain_analysis::activity::Rhythm;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::generator::Lookout;
+use splitbrain_core::generator::PhaseExtender;
 use splitbrain_core::plan::Subject;
 use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos};
 use std::collections::BTreeMap;
@@ -45,8 +45,8 @@ const MIN_SILENCE: Nanos = Nanos::millis(700);
 /// Time between two searches of all jobs.
 const JOB_INTERVAL: Nanos = Nanos::millis(200);
 
-/// Returns the lookout for a run, or `None` if no rule applies to it.
-pub fn lookout(header: &Header) -> Option<Box<dyn Lookout>> {
+/// Returns the phase extender for a run, or `None` if no rule applies to it.
+pub fn phase_extender(header: &Header) -> Option<Box<dyn PhaseExtender>> {
     let (signal, awaits_takeover) = (header.plan.deploy.judged_signal(), header.plan.awaits_takeover());
     // In a survey, `init` chooses the times of the faults. Its hosts include servers, which send no request.
     if signal.map_or(!awaits_takeover, |signal| signal.survey) {
@@ -253,7 +253,7 @@ impl OpenAnomalies {
     }
 }
 
-impl Lookout for OpenAnomalies {
+impl PhaseExtender for OpenAnomalies {
     fn notify(&mut self, event: &Event) {
         self.state.apply_event(event);
         self.holders.apply_event(event);

@@ -6,7 +6,7 @@ use splitbrain_core::{FaultKind, Name, Nanos};
 use std::ops::Range;
 
 #[derive(Clone, Copy)]
-pub struct Scene<'a> {
+pub struct ServiceRecording<'a> {
     pub view: View<'a>,
     pub episodes: &'a [Episode],
     pub tracks: &'a Tracks,
@@ -22,8 +22,8 @@ pub fn family(key: &str) -> &str {
     key.split(|c: char| c.is_ascii_digit()).next().unwrap_or(key)
 }
 
-impl<'a> Scene<'a> {
-    pub fn calm_until(self) -> Nanos {
+impl<'a> ServiceRecording<'a> {
+    pub fn fault_free_until(self) -> Nanos {
         self.episodes.first().map_or(self.view.now() + Nanos(1), |it| it.start)
     }
 
@@ -50,7 +50,7 @@ impl<'a> Scene<'a> {
     /// Returns the locks that were kept until the first fault. The locks of past jobs can remain too, but new ones
     /// join them all the time.
     pub fn lasting_locks(self) -> Vec<&'a Grant> {
-        let end = self.calm_until();
+        let end = self.fault_free_until();
         let keys = self.view.recording.grants.lasting_keys(self.view.hosts, end);
         let held = self
             .view
@@ -61,10 +61,10 @@ impl<'a> Scene<'a> {
 
     /// Returns `true` if locks like this one are granted again and again without a fault.
     pub fn recurs(self, grant: &Grant) -> bool {
-        let (end, own) = (self.calm_until(), family(&grant.key));
+        let (end, own) = (self.fault_free_until(), family(&grant.key));
         let is_alike = |it: &&Grant| it.key == grant.key || (it.ttl.is_some() && it.key.starts_with(own));
-        let calm = self.view.grants().take_while(|it| it.start.1 < end);
-        let times = Vec::from_iter(calm.filter(is_alike).map(|it| it.start.1));
+        let fault_free = self.view.grants().take_while(|it| it.start.1 < end);
+        let times = Vec::from_iter(fault_free.filter(is_alike).map(|it| it.start.1));
         matches!(times[..], [first, .., last] if last - first > end - last)
     }
 }
