@@ -13,7 +13,8 @@ fn main() -> std::io::Result<()> {
     name_commit();
     // Each folder in `shipped` contains links to files of other folders, or is a link itself.
     println!("cargo::rerun-if-changed=shipped");
-    let (root, mut entries) = (std::env::current_dir()?.join("shipped"), Vec::new());
+    let root = std::env::current_dir()?.join("shipped");
+    let mut entries = Vec::new();
     for folder in root.read_dir()? {
         for file in folder?.path().read_dir()? {
             let path = file?.path();

@@ -122,7 +122,8 @@ impl FaultScope {
         if self.candidates(topology).is_empty() || self.counterpart.is_some_and(is_missing) {
             return Err(format!("{name} needs {}", self.requirement));
         }
-        let (least, peers) = (self.min_hosts, topology.peers().len());
+        let least = self.min_hosts;
+        let peers = topology.peers().len();
         if peers < least {
             return Err(format!("{name} needs {least} hosts besides the storage, found {peers}"));
         }

@@ -128,7 +128,8 @@ impl Episodes {
             Some((number, faults)) => {
                 let triggered = faults.iter().filter(|planned| planned.entry.when.is_some());
                 let last = triggered.map(|planned| planned.entry.at).max().unwrap_or_default();
-                (self.state, self.armed_until) = (State::Faulty, now + last + self.trigger_timeout);
+                self.state = State::Faulty;
+                self.armed_until = now + last + self.trigger_timeout;
                 Step::Begin(number, faults)
             }
             // Some effects of a fault show only when a timer of the system expires.

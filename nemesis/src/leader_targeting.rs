@@ -97,7 +97,8 @@ impl LeaderTargeting {
         let of_key = |key: &str| {
             let holders = self.holders.of(key).filter(|(host, _)| among.contains(host));
             let (host, claim) = holders.max_by_key(|(_, claim)| claim.epoch)?;
-            let (epoch, reign) = (claim.epoch, claim.reign);
+            let epoch = claim.epoch;
+            let reign = claim.reign;
             Some((host, self.claims.get(&host).copied().unwrap_or(Claim { epoch, reign })))
         };
         if let Some(key) = key {
@@ -121,8 +122,13 @@ impl LeaderTargeting {
         let shape = self.holders.shape();
         let is_fit = |host: &Name| !shape.has_job_ends() || shape.has_schedule() || self.claims.get(host).is_some();
         let host = self.holders.last_worker(among.iter().copied().filter(is_fit))?;
-        let (epoch, reign) = (Epoch::NONE, Reign(0));
-        Some((host, self.claims.get(&host).copied().unwrap_or(Claim { epoch, reign })))
+        Some((
+            host,
+            self.claims.get(&host).copied().unwrap_or(Claim {
+                epoch: Epoch::NONE,
+                reign: Reign(0),
+            }),
+        ))
     }
 
     /// Returns those of `hosts` that do not lead. If all hosts can lead and do, each one except the target `leader`

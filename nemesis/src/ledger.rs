@@ -105,7 +105,8 @@ impl OpenFault {
         if self.state == State::ActiveUntil(self.ends) {
             self.state = State::ActiveUntil(now.max(self.not_before));
         }
-        (self.lasting, self.ends) = (Nanos::ZERO, now);
+        self.lasting = Nanos::ZERO;
+        self.ends = now;
     }
 
     /// Returns `true` during the grace period of a termination.
@@ -253,7 +254,8 @@ impl Ledger {
             fault: number,
             impairment: impairment.clone(),
         }));
-        (fault.effect.targets, fault.is_narrowed) = (vec![host], true);
+        fault.effect.targets = vec![host];
+        fault.is_narrowed = true;
         fault.state = State::ActiveUntil(Nanos::ZERO);
         Some(fault.lasting)
     }

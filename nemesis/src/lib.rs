@@ -158,9 +158,11 @@ impl Nemesis {
         self.leader_timeout = LEADER_TIMEOUT
             .max(next_job)
             .max(self.leaders.work_gap.unwrap_or_default());
-        (self.failure_timeout, self.recovery_timeout) = (failure_timeout, recovery_timeout);
+        self.failure_timeout = failure_timeout;
+        self.recovery_timeout = recovery_timeout;
         if let Some(episodes) = &mut self.episodes {
-            (episodes.failure_timeout, episodes.recovery_timeout) = (failure_timeout, recovery_timeout);
+            episodes.failure_timeout = failure_timeout;
+            episodes.recovery_timeout = recovery_timeout;
             let start = recovery_timeout * u64::from(self.leaders.holders.shape().is_once());
             episodes.trigger_timeout = failure_timeout.max(next_job).max(start);
         }
@@ -207,7 +209,8 @@ impl Nemesis {
         while let Some(planned) = self.triggers.pop_due(now) {
             self.begin(planned, now, view);
         }
-        let (mut at, mut wake) = (0, self.triggers.next_due());
+        let mut at = 0;
+        let mut wake = self.triggers.next_due();
         loop {
             // Only one fault without a trigger is prepared at a time. Later faults wait, but not for an upgrade.
             let can_overlap = |fault: &PendingFault| fault.is_triggered() || fault.is_blocked_upgrade(&self.ledger);
@@ -236,7 +239,10 @@ impl Nemesis {
                 return NextCommand::Wait(wake);
             }
             match self.advance(at, now) {
-                NextCommand::Wait(until) => (at, wake) = (at + 1, wake.min(until)),
+                NextCommand::Wait(until) => {
+                    wake = wake.min(until);
+                    at = at + 1;
+                }
                 NextCommand::Done => {}
                 command => return command,
             }
@@ -272,11 +278,11 @@ impl Nemesis {
         } = self.triggers.pop_unused()?;
         let why = format!("{period} ended before the fault started: {entry}");
         self.recorded.push((entry, position));
-        let (fault, hit) = (self.ledger.next_number(), TargetMatch::Missed);
+        let fault = self.ledger.next_number();
         Some(Command::RecordInfo(Body::Aim {
             fault,
             target,
-            hit,
+            hit: TargetMatch::Missed,
             why,
         }))
     }
@@ -292,8 +298,11 @@ impl Nemesis {
             return NextCommand::Wait(time);
         }
         if let Some(host) = pending.next_query() {
-            let (lane, op) = (ClientKind::Nemesis, Op::Observe);
-            return NextCommand::Execute(Command::Invoke { host, lane, op });
+            return NextCommand::Execute(Command::Invoke {
+                host,
+                lane: ClientKind::Nemesis,
+                op: Op::Observe,
+            });
         }
         let waits_for_cut = pending.scope().is_partition() && self.ledger.is_cutting();
         let waits_for_clock = pending.joins_clock && self.ledger.is_setting_clock();
@@ -307,7 +316,8 @@ impl Nemesis {
         if !pending.is_triggered() {
             self.schedule.postpone(pending.waited(now));
         }
-        let (record, roles) = (pending.record, self.triggers.roles);
+        let record = pending.record;
+        let roles = self.triggers.roles;
         let selected = &mut self.recorded[record].0.hosts;
         let command = pending.decide(&self.topology, &mut self.ledger, &mut self.leaders, roles, selected);
         if let Some(Command::Inject(step)) = &command {
@@ -321,7 +331,8 @@ impl Nemesis {
         let record = self.recorded.len();
         // A drawn fault has a seed or no position, and avoids a host with a clock fault. A written one must come, so it
         // is recorded without a seed, and comes in the replay too.
-        let (kind, entry) = (planned.entry.fault.family(), &mut planned.entry);
+        let kind = planned.entry.fault.family();
+        let entry = &mut planned.entry;
         let joins_clock = matches!(kind, FaultKind::Kill | FaultKind::Pause | FaultKind::Terminate)
             && (entry.seed.is_none() && !entry.upgrade && planned.position < PlannedFault::DERIVED)
             && self.ledger.open_kinds().any(|open| open == FaultKind::Clock);
@@ -461,7 +472,8 @@ impl Generator for Nemesis {
 
     fn hold_faults(&mut self, hosts: Vec<Name>) {
         if self.ledger.held_hosts != hosts {
-            (self.ledger.held_hosts, self.idle_until) = (hosts, Nanos::ZERO);
+            self.ledger.held_hosts = hosts;
+            self.idle_until = Nanos::ZERO;
         }
     }
 

@@ -184,7 +184,8 @@ impl PendingFault {
             if !self.planned.scope.targets.contains(&Target::One) {
                 return None;
             }
-            (self.planned.target, self.key) = (Target::One, None);
+            self.planned.target = Target::One;
+            self.key = None;
             return None;
         }
         let waits = lacks_leader && now < self.leader_deadline;
@@ -232,7 +233,8 @@ impl PendingFault {
         if is_random && selected.is_empty() {
             selected.clone_from(&targets);
         }
-        let (uses, mut stand_ins) = (StandIns::of(&self.planned.entry, topology), StandIns::default());
+        let uses = StandIns::of(&self.planned.entry, topology);
+        let mut stand_ins = StandIns::default();
         stand_ins.leader = uses.leader.then_some(targets[0]);
         if uses.standby {
             let mut others = leaders.standbys(&topology.observable(&topology.peers()));

@@ -31,9 +31,10 @@ pub fn faults_that_seed_lost(history: &History) -> Option<Vec<ScheduledFault>> {
         return None;
     }
     let recorded = recorded_faults(history);
-    let random = header
-        .plan
-        .with(|plan| (plan.script, plan.upgrade_to) = (Vec::new(), None));
+    let random = header.plan.with(|plan| {
+        plan.script = Vec::new();
+        plan.upgrade_to = None;
+    });
     let nemesis = Nemesis::new(&random, header.seed, &header.hosts).ok()?;
     let is_recorded = |planned: ScheduledFault| {
         recorded.iter().any(|fault| {
@@ -52,7 +53,9 @@ pub fn faults_that_seed_lost(history: &History) -> Option<Vec<ScheduledFault>> {
 pub fn recorded_faults(history: &History) -> Vec<ScheduledFault> {
     let header = &history.header;
     let topology = Topology::of_plan(&header.plan, &header.hosts);
-    let (mut start, mut script, mut healed) = (Nanos::ZERO, BTreeMap::new(), Vec::new());
+    let mut start = Nanos::ZERO;
+    let mut script = BTreeMap::new();
+    let mut healed = Vec::new();
     for event in &history.events {
         let at = event.time.since(start);
         match &event.body {
@@ -128,7 +131,8 @@ fn with_sides(entry: ScheduledFault, step: &FaultStep, topology: &Topology, run_
     let action = |entry: &ScheduledFault| {
         let planned = PlannedFault::from_entry(entry, topology, &mut Streams::new(run_seed)).ok()?;
         let pending = PendingFault::new(planned, 0, fault_rng(run_seed, entry.seed?), Nanos::ZERO);
-        let (ledger, leaders) = (&mut Ledger::default(), &mut LeaderTargeting::default());
+        let ledger = &mut Ledger::default();
+        let leaders = &mut LeaderTargeting::default();
         match pending.decide(topology, ledger, leaders, Default::default(), &mut Vec::new())? {
             Command::Inject(step) => Some(step.action),
             _ => None,

@@ -333,7 +333,8 @@ fn roll(
         Target::Role(role) => topology.with_role(*role),
         other => return Err(format!("rolling needs the target all or role:ROLE, not {other}")),
     };
-    let (time_limit, gap) = (plan.time_limit, entry.rolling.unwrap_or_default());
+    let time_limit = plan.time_limit;
+    let gap = entry.rolling.unwrap_or_default();
     let step = gap
         + if plan.follows_exits() {
             entry.lasting
@@ -425,7 +426,8 @@ fn check_keys(script: &ScheduledFault) -> Result<(), String> {
     script.check_keys()?;
     for kind in FaultKind::families().filter(|kind| *kind != script.fault) {
         if let Some(key) = faults::of_kind(kind).used_key(script) {
-            let (own, other) = (script.fault.display_name(), kind.display_name());
+            let own = script.fault.display_name();
+            let other = kind.display_name();
             return Err(format!("{key} is not a key of a {own}, only of a {other}"));
         }
     }

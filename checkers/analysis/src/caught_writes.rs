@@ -115,7 +115,8 @@ impl Gaps {
     fn add(&mut self, host: Name, time: Nanos) {
         for key in [Some(host), None] {
             let (last, longest) = self.0.entry(key).or_insert((time, Nanos::ZERO));
-            (*last, *longest) = (time, (time - *last).max(*longest));
+            *longest = (time - *last).max(*longest);
+            *last = time;
         }
     }
 

@@ -59,7 +59,8 @@ fn elected_holder(grant: &Grant, of_key: &[&Grant], reigns: &[ReignInterval]) ->
 
 impl Hold<'_> {
     fn is_at_start_of(&self, reign: &ReignInterval) -> bool {
-        let (grant, time) = (self.grant, reign.first_evidence.time);
+        let grant = self.grant;
+        let time = reign.first_evidence.time;
         let lead = if grant.is_found() { LATE_START } else { NEAR };
         self.holder == Some(reign.host) && began(grant) <= time + lead && time <= grant.until() + NEAR
     }
@@ -90,7 +91,8 @@ impl ElectionLock<'_> {
     /// Returns `true` if the first leader gave the lock back and led on, while only standbys took it. It must have done
     /// so at its election, or a standby must have given the lock back too.
     fn only_guards_starts(&self, first: &ReignInterval, reigns: &[ReignInterval]) -> bool {
-        let (elected, led_until) = (first.first_evidence.time, first.definitely_led_until().time);
+        let elected = first.first_evidence.time;
+        let led_until = first.definitely_led_until().time;
         let during = (self.holds.iter()).filter(|hold| hold.grant.from().time <= led_until);
         let (own, others): (Vec<&Hold>, Vec<_>) = during.partition(|hold| hold.is_at_start_of(first));
         let ends_by = |time: Nanos| own.iter().all(|hold| hold.is_given_back() && hold.grant.until() < time);

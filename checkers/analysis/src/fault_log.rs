@@ -66,7 +66,8 @@ pub struct FaultLog {
 impl FaultLog {
     /// Reads all events of a history.
     pub fn from_events(events: &[Event]) -> FaultLog {
-        let (mut log, mut periods) = (FaultLog::default(), FaultPeriods::default());
+        let mut log = FaultLog::default();
+        let mut periods = FaultPeriods::default();
         for event in events {
             periods.apply_event(event);
             log.apply_event(event, &periods);
@@ -163,7 +164,8 @@ impl FaultLog {
     /// Returns the part of `failover` in which no election was possible, because no running host that can lead reached
     /// a majority of the servers.
     fn time_without_majority(&self, hosts: &[HostSpec], failover: &Failover) -> Nanos {
-        let (from, to) = (failover.old_leader_until.time, failover.new_leader_from.time);
+        let from = failover.old_leader_until.time;
+        let to = failover.new_leader_from.time;
         let faults = Vec::from_iter(self.faults.iter().filter(|fault| fault.is_active_in(from, to)));
         let changes = faults.iter().flat_map(|fault| [fault.from, fault.to]);
         let times = BTreeSet::from_iter(changes.chain([from, to]).map(|time| time.clamp(from, to)));

@@ -48,7 +48,8 @@ impl SpeedLog {
             {
                 log.last.0 += *duration;
             } else if let Body::Speed(_, report) = &event.body {
-                (log.last.1, log.obstacle) = (report.factor, log.obstacle.or(report.obstacle.clone()));
+                log.last.1 = report.factor;
+                log.obstacle = log.obstacle.or(report.obstacle.clone());
                 let since_start = event.time - log.faults_start.unwrap_or(event.time);
                 log.changes.push((since_start, report.factor));
                 log.real_until = log.real_until.or((report.factor > 1).then_some(since_start));
@@ -88,11 +89,10 @@ mod tests {
     #[test]
     fn the_mean_is_the_ratio_of_both_times() {
         let speed = |factor| {
-            let (proof, obstacle) = (None, None);
             splitbrain_core::UnsolicitedEvent::Speed(Box::new(SpeedReport {
                 factor,
-                proof,
-                obstacle,
+                proof: None,
+                obstacle: None,
             }))
             .into_body("n1".parse().unwrap())
         };

@@ -61,12 +61,11 @@ impl TickLog {
             _ => {}
         }
         if event.step == TickStep::Opens {
-            let (opening, due, closed, jobs) = (event.clone(), None, None, Vec::new());
             self.ticks.push(LoggedTick {
-                opening,
-                due,
-                closed,
-                jobs,
+                opening: event.clone(),
+                due: None,
+                closed: None,
+                jobs: Vec::new(),
                 is_finished: false,
             });
         }

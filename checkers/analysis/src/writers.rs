@@ -112,14 +112,13 @@ impl Writers {
             changes.extend(self.note_write(host, write, event.time));
         }
         let mut tell = |process, kind, body| {
-            let (index, time, error) = (event.index, event.time, None);
             visit(&Event {
-                index,
-                time,
+                index: event.index,
+                time: event.time,
                 process,
                 kind,
                 body,
-                error,
+                error: None,
             })
         };
         for (host, body) in changes {
@@ -157,7 +156,8 @@ impl Writers {
 
     /// Returns the ends of the reigns that have been idle for too long.
     fn expire(&mut self, now: Nanos) -> Vec<(Name, Body)> {
-        let (mut events, mut ended) = (Vec::new(), Vec::new());
+        let mut events = Vec::new();
+        let mut ended = Vec::new();
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP;
             self.keys.retain(|key, writers| {
@@ -174,7 +174,8 @@ impl Writers {
 
     /// Returns the events that must precede that of `write`.
     fn note_write(&mut self, host: Name, write: &WriteEvent, now: Nanos) -> Vec<(Name, Body)> {
-        let (mut events, shape) = (Vec::new(), self.shape);
+        let mut events = Vec::new();
+        let shape = self.shape;
         let is_signal = write.is_accepted() && (write.job.is_none() == shape.has_leaders() || shape.is_turns());
         let runs = self.hosts.get(&host).is_some_and(|it| it.started <= write.sent);
         let Some(key) = shape.key_of(write).filter(|_| is_signal && runs) else {
@@ -209,7 +210,9 @@ impl Writers {
     }
 
     fn begin(&mut self, key: &str, host: Name, now: Nanos, events: &mut Vec<(Name, Body)>) -> Writer {
-        let (replica, epoch, token) = (self.hosts.entry(host).or_default(), Epoch::NONE, None);
+        let replica = self.hosts.entry(host).or_default();
+        let epoch = Epoch::NONE;
+        let token = None;
         replica.keys += 1;
         replica.last_key_reign.0 += 1;
         let reign = replica.last_key_reign;
@@ -247,14 +250,28 @@ impl Writers {
     fn end(&mut self, key: &str, writer: &Writer, why: &str, events: &mut Vec<(Name, Body)>) {
         let Writer { host, reign, .. } = *writer;
         if self.shape.is_keyed() {
-            let (key, why) = (key.to_string(), why.to_string());
-            events.push((host, UnsolicitedEvent::KeyDeposed { key, reign, why }.into_body(host)));
+            events.push((
+                host,
+                UnsolicitedEvent::KeyDeposed {
+                    key: key.to_string(),
+                    reign,
+                    why: why.to_string(),
+                }
+                .into_body(host),
+            ));
         }
         let replica = self.hosts.get_mut(&host).expect("a reign ends with its process");
         replica.keys -= 1;
         if replica.keys == 0 {
-            let (reign, why) = (replica.reign, why.to_string());
-            events.push((host, Body::Deposed { host, reign, why }));
+            let reign = replica.reign;
+            events.push((
+                host,
+                Body::Deposed {
+                    host,
+                    reign,
+                    why: why.to_string(),
+                },
+            ));
         }
     }
 }
@@ -271,7 +288,8 @@ mod tests {
             true => LeaderShape::Keys(splitbrain_core::shape::Leaders::ONE, None),
             false => LeaderShape::default(),
         };
-        let (mut writers, mut events) = (Writers::new(shape, Nanos::secs(5)), Vec::new());
+        let mut writers = Writers::new(shape, Nanos::secs(5));
+        let mut events = Vec::new();
         writers.hosts = ["c1", "c2"].map(|it| (it.parse().unwrap(), Replica::default())).into();
         for (millis, host, fields) in writes {
             let now = Nanos::millis(millis);

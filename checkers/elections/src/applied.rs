@@ -120,7 +120,8 @@ fn difference(index: u64, first: Entry, second: Entry) -> Fact {
             host_2 = second.host
         ),
     };
-    let (evidence, hosts) = ([first.at, second.at], [first.host, second.host]);
+    let evidence = [first.at, second.at];
+    let hosts = [first.host, second.host];
     let story = vec![applied(&first), applied(&second)];
     fact(Guarantee::AppliedAgreement, title, story, &evidence, &hosts)
 }

@@ -77,10 +77,8 @@ pub(crate) fn rivals(state: &State, reigns: &[&ReignInterval], began: Nanos) -> 
     };
     let stale = reigns.iter().filter(|reign| !is_successor(reign));
     // A third host can have taken the lease from the old leader, and passed it on.
-    let (all, first) = (
-        state.beliefs.reigns(),
-        reigns.iter().map(|reign| reign.first_evidence).min(),
-    );
+    let all = state.beliefs.reigns();
+    let first = reigns.iter().map(|reign| reign.first_evidence).min();
     let later = all[all.partition_point(|reign| Some(reign.first_evidence) < first)..].iter();
     let between = later.take_while(|reign| reign.first_evidence.time <= began);
     Rivals {

@@ -22,8 +22,10 @@ pub(crate) struct CleanTakeover {
 impl CleanTakeover {
     /// `state` must include `event`.
     pub fn apply_event(&mut self, event: &Event, state: &State) {
-        let (plan, mut leaders) = (&state.header.plan, state.beliefs.leaders().iter().copied());
-        let (leader, rival) = (leaders.next(), leaders.next());
+        let plan = &state.header.plan;
+        let mut leaders = state.beliefs.leaders().iter().copied();
+        let leader = leaders.next();
+        let rival = leaders.next();
         match (&event.body, event.kind) {
             (Body::Episode { number }, _) => {
                 // Jobs, clients, rows and writes can show harm of which the signal knows nothing.
@@ -36,7 +38,10 @@ impl CleanTakeover {
                 *self = CleanTakeover::default();
                 self.is_possible = plan.end_early.contains(number) && state.shape.is_single() && has_only_signal;
             }
-            (Body::Fault(_), Kind::Invoke) => (self.old, self.last_fault) = (self.old.or(leader), event.time),
+            (Body::Fault(_), Kind::Invoke) => {
+                self.old = self.old.or(leader);
+                self.last_fault = event.time;
+            }
             (Body::Worked { host, .. }, _) if self.successor.is_some() => self.is_possible &= leader == Some(*host),
             (Body::Stalled { .. }, _) => self.is_possible = false,
             _ => {}

@@ -177,7 +177,8 @@ impl Cause {
 }
 
 fn stale_writes(series: &Series) -> Fact {
-    let (old, new) = (series.first, series.victim);
+    let old = series.first;
+    let new = series.victim;
     let mut events = series.cause.describe(old.by);
     let stored = |w: &Write| {
         format!(
@@ -212,7 +213,8 @@ fn stale_writes(series: &Series) -> Fact {
     evidence.push(series.last.at);
     let mut story: Vec<String> = events.into_iter().map(|(_, sentence)| sentence).collect();
     if series.writes > 1 {
-        let (n, last) = (series.writes, series.last.at.index);
+        let n = series.writes;
+        let last = series.last.at.index;
         story.push(format!(
             "In total, the storage accepted {n} stale writes of this leader (last write: #{last})."
         ));
@@ -229,7 +231,8 @@ fn stale_writes(series: &Series) -> Fact {
 }
 
 fn lost_updates(series: &Series) -> Fact {
-    let (over, lost) = (series.first, series.victim);
+    let over = series.first;
+    let lost = series.victim;
     let token = |write: &Write| Some(write.token).filter(|token| *token != Token::NONE);
     let with_token = |write: &Write| token(write).map_or(String::new(), |token| format!(" with token {token}"));
     let writer =
@@ -341,7 +344,8 @@ impl Checker for Damage {
         let mut findings = Findings::default();
         found.into_iter().for_each(|fact| findings.add(fact));
         let sum = |damages: &Damages| damages.values().map(|series| series.writes).sum::<u64>();
-        let (stale, lost) = (sum(&self.stale), sum(&self.lost));
+        let stale = sum(&self.stale);
+        let lost = sum(&self.lost);
         let writes = count(self.accepted, "write", "writes");
         let mut summary = match (stale, lost) {
             (0, 0) => format!("no stale writes and no lost updates among {writes}"),

@@ -58,7 +58,8 @@ impl Checker for ReignPerEpoch {
         let Some(epoch) = belief.leadership_claim().and_then(|claim| claim.epoch.to_option()) else {
             return;
         };
-        let (host, at) = (belief.host, belief.recorded_at);
+        let host = belief.host;
+        let at = belief.recorded_at;
         if let Some((incarnation, before)) = self.claims.insert((host, epoch), (belief.incarnation, at))
             && incarnation != belief.incarnation
         {
@@ -104,7 +105,8 @@ impl Checker for DurableEpochs {
         }
         let Some(belief) = &state.belief_from_event else { return };
         let Some(epoch) = belief.status.epoch else { return };
-        let (host, at) = (belief.host, belief.recorded_at);
+        let host = belief.host;
+        let at = belief.recorded_at;
         let is_server = || {
             state
                 .header

@@ -130,13 +130,16 @@ impl Effects {
 
     fn interleaving(&self, turns: &[Turn], listed: Position, state: &State) -> Option<Disorder> {
         let last = *turns.last()?;
-        let (mut story, mut hosts, mut excess) = (Vec::new(), Vec::new(), 0);
+        let mut story = Vec::new();
+        let mut hosts = Vec::new();
+        let mut excess = 0;
         for host in BTreeSet::from_iter(turns.iter().map(|turn| turn.host)) {
             let (seen, unseen) = self.reigns(host, last, state);
             let own = turns.iter().filter(|turn| turn.host == host).count() as u64;
             if own > seen + unseen {
                 excess += own - seen - unseen;
-                let (own, seen) = (count(own, "turn", "separate turns"), count(seen, "time", "times"));
+                let own = count(own, "turn", "separate turns");
+                let seen = count(seen, "time", "times");
                 story.push(format!("{host} wrote in {own}, but was elected {seen}."));
                 hosts.push(host);
             }
@@ -241,7 +244,8 @@ impl Checker for Effects {
                 // A repeated scan lists all rows again.
                 let is_start = |run: &WriterRun| self.runs.last().is_none_or(|last| run.first <= last.first);
                 if runs.first().is_some_and(is_start) {
-                    (self.runs, self.listed) = (Vec::new(), Some(event.position()));
+                    self.runs = Vec::new();
+                    self.listed = Some(event.position());
                 }
                 self.runs.extend(runs.iter().cloned());
             }
@@ -278,10 +282,8 @@ impl Checker for Effects {
             }
             (None, _) => {}
         }
-        let (rows, changes) = (
-            self.runs.iter().map(|run| run.rows).sum(),
-            turns.len().saturating_sub(1),
-        );
+        let rows = self.runs.iter().map(|run| run.rows).sum();
+        let changes = turns.len().saturating_sub(1);
         let mut found = Vec::new();
         for (fact, wrong) in disorders {
             match fact.of_kind(table::Kind::Disorder).judge_rows(wrong, rows, state) {

@@ -82,7 +82,8 @@ impl ExactlyOnce {
     /// Finds the acknowledged jobs that have no write in the storage. Returns the jobs that are certainly lost, and a
     /// count of the jobs that the storage may not have reported yet.
     fn unstored(&self) -> (Vec<(u64, Run)>, u64) {
-        let (mut lost, mut unreported) = (Vec::new(), 0);
+        let mut lost = Vec::new();
+        let mut unreported = 0;
         for (number, job) in self.jobs.iter().filter(|(_, job)| job.runs.is_empty()) {
             match job.acknowledged {
                 Some((run, _)) if run.seq <= self.last_seq && self.gaps == 0 => lost.push((*number, run)),

@@ -76,7 +76,8 @@ struct Proven<'a> {
 impl Exclusion {
     fn write(&mut self, event: &Event, host: Name, token: Option<Token>, state: &State) {
         let Process::Client(client) = event.process else { return };
-        let (at, incarnation) = (event.position(), state.beliefs.incarnation(host));
+        let at = event.position();
+        let incarnation = state.beliefs.incarnation(host);
         if event.kind == Kind::Invoke {
             self.pending.insert(client, (at, host, incarnation));
             return;
@@ -151,7 +152,8 @@ impl Exclusion {
     }
 
     fn split_brain(&self, a: &Proven, b: &Proven, state: &State) -> Option<Fact> {
-        let (from, to) = (a.from.max(b.from), a.to.min(b.to));
+        let from = a.from.max(b.from);
+        let to = a.to.min(b.to);
         if to.time <= from.time || to.index <= from.index {
             return None;
         }
@@ -178,7 +180,9 @@ impl Exclusion {
         let evidence = [a, b].map(|p| [p.from, p.to, p.completed]);
         let hosts = [a.reign.host, b.reign.host];
         let mut found = fact(Guarantee::Exclusion, title, story, evidence.as_flattened(), &hosts);
-        (found.from, found.to, found.overlap) = (from.time, to.time, Some(activity));
+        found.from = from.time;
+        found.to = to.time;
+        found.overlap = Some(activity);
         Some(found)
     }
 
@@ -213,7 +217,8 @@ impl<'a> Proven<'a> {
     }
 
     fn describe(&self) -> String {
-        let (host, epoch) = (self.reign.host, self.reign.claim.epoch);
+        let host = self.reign.host;
+        let epoch = self.reign.claim.epoch;
         let last = match self.by_write {
             true => "last write with its token",
             false => "last answer",
@@ -259,7 +264,8 @@ fn overlap_periods<'a>(proven: &'a [Proven<'a>], holders: usize) -> Vec<OverlapP
             match periods.last_mut().filter(|period| period.to > from) {
                 Some(period) => {
                     period.reigns.push(new);
-                    (period.to, period.peak) = (period.to.max(to), period.peak.max(peak));
+                    period.to = period.to.max(to);
+                    period.peak = period.peak.max(peak);
                 }
                 None => {
                     let reigns = active.values().copied().chain([new]).collect();
@@ -324,11 +330,9 @@ impl OverlapPeriod<'_> {
         }
         let pairs = (self.reigns.iter().enumerate()).flat_map(|(n, b)| self.reigns[..n].iter().map(move |a| (a, b)));
         let parts = pairs.filter_map(|(a, b)| {
-            let (from, to, hosts) = (
-                a.from.max(b.from).time,
-                a.to.min(b.to).time,
-                [a.reign.host, b.reign.host],
-            );
+            let from = a.from.max(b.from).time;
+            let to = a.to.min(b.to).time;
+            let hosts = [a.reign.host, b.reign.host];
             (from < to && hosts[0] != hosts[1]).then(|| {
                 part(
                     &[a.reign, b.reign],

@@ -153,7 +153,8 @@ pub(crate) fn of_parts<'a, 'p>(
 /// Explains `wrong` of `all` rows. A fault around an election explains as many rows as leaders write in its time. More
 /// rows are unexplained if the signal shows an overlap that is too long for the fault, and otherwise an error.
 pub(crate) fn of_rows<'a>(state: &'a State, fact: &Fact, wrong: u64, all: u64) -> Result<Excuse<'a>, String> {
-    let (reigns, notice) = (state.beliefs.reigns(), notice_time(state));
+    let reigns = state.beliefs.reigns();
+    let notice = notice_time(state);
     let mut excuse = Excuse::default();
     for time in reigns.iter().skip(1).map(|reign| reign.first_evidence.time) {
         let fault = of_period(state, fact.guarantee.family(), Reach::Rows, &fact.hosts, time, time);
@@ -220,7 +221,8 @@ fn of_overlap<'a>(state: &'a State, guarantee: Guarantee, rivals: &Rivals, next:
         rivals,
     };
     let mut unused = Vec::from_iter(candidates(state, guarantee));
-    let (mut excuse, mut explained) = (Excuse::default(), Nanos::ZERO);
+    let mut excuse = Excuse::default();
+    let mut explained = Nanos::ZERO;
     while let Some((earliest, latest)) = next(explained) {
         let begun = unused.iter().enumerate().filter(|(_, fault)| fault.from <= latest);
         let ends = begun.filter_map(|(n, fault)| Some((explained_until(breach, fault, latest)?, n)));

@@ -69,7 +69,8 @@ impl Checker for FatalLines {
             group.lines += 1;
         }
         let describe = |group: &Group| {
-            let ((at, host, line), hosts) = (&group.first, Vec::from_iter(group.hosts.iter().copied()));
+            let (at, host, line) = &group.first;
+            let hosts = Vec::from_iter(group.hosts.iter().copied());
             let mut story = vec![format!("{host} logged (#{}): {line}", at.index)];
             if group.lines > 1 {
                 let hosts = count(hosts.len() as u64, "host", "hosts");

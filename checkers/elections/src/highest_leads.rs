@@ -34,7 +34,8 @@ impl Checker for HighestLeads {
                 "the hosts did not agree on one leader in the final phase".into(),
             );
         };
-        let (low, high) = (leader.host, highest.host);
+        let low = leader.host;
+        let high = highest.host;
         if low == high {
             return Verdict::new(
                 CHECKER.name,

@@ -33,7 +33,8 @@ struct Gap {
 }
 
 fn applies(state: &State) -> bool {
-    let (deploy, shape) = (&state.header.plan.deploy, state.plan_shape);
+    let deploy = &state.header.plan.deploy;
+    let shape = state.plan_shape;
     deploy
         .judged_signal()
         .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled())
@@ -46,7 +47,8 @@ fn applies(state: &State) -> bool {
 fn fault_free_gaps(state: &State) -> Vec<Gap> {
     let began = state.phases.get(&RunPhase::Faults).map_or(Nanos::MAX, |at| at.time);
     let shortest = MIN_GAP.max(Nanos(state.header.failure_timeout().0 / 2));
-    let (mut gaps, mut last_end) = (Vec::new(), None::<(Position, Name)>);
+    let mut gaps = Vec::new();
+    let mut last_end = None::<(Position, Name)>;
     for reign in state.beliefs.reigns() {
         let to = reign.first_evidence;
         gaps.extend(last_end.map(|(from, host)| Gap { host, from, to }));

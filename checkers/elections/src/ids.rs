@@ -40,7 +40,8 @@ struct Issued {
 
 impl Issued {
     fn describe(&self) -> String {
-        let (invoked, answered) = (self.invoked.index, self.answered.index);
+        let invoked = self.invoked.index;
+        let answered = self.answered.index;
         format!(
             "{host} issued id {id} (invoked #{invoked}, answered #{answered}).",
             host = self.host,
@@ -132,7 +133,8 @@ impl Checker for UniqueIds {
         if self.count == 0 {
             return state.no_evidence_verdict(UNIQUE.name, Guarantee::UniqueIds, "no id was issued");
         }
-        let (ids, again) = (count(self.count, "id", "ids"), self.findings.anomaly_count());
+        let ids = count(self.count, "id", "ids");
+        let again = self.findings.anomaly_count();
         let summary = match again {
             0 => format!("no duplicates among {ids}"),
             n => format!("{n} of {ids} are duplicates"),

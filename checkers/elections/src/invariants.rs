@@ -25,7 +25,8 @@ fn excuse(state: &State, since: Nanos, until: Nanos) -> Option<&LoggedFault> {
 }
 
 pub(crate) fn judge(state: &State) -> Verdict {
-    let (mut findings, mut doubt) = (Findings::default(), None);
+    let mut findings = Findings::default();
+    let mut doubt = None;
     let healed = state.phases.get(&RunPhase::Recovery);
     for name in state.header.plan.deploy.invariants.keys() {
         let own = state.invariants.iter().filter(|(.., check)| check.name == *name);

@@ -77,7 +77,10 @@ impl IsolatedWrites {
     fn record_answer(&mut self, host: Name, at: Position, state: &State) {
         match self.isolated.get_mut(&host) {
             Some(isolation) if at.time <= isolation.last_answer + TOLERANCE => isolation.last_answer = at.time,
-            Some(isolation) if self.changing.is_empty() => (isolation.since, isolation.last_answer) = (at, at.time),
+            Some(isolation) if self.changing.is_empty() => {
+                isolation.since = at;
+                isolation.last_answer = at.time;
+            }
             _ if self.changing.is_empty() && is_isolated(host, state) => {
                 self.has_isolated = true;
                 self.isolated.insert(host, Isolation::new(at));

@@ -27,7 +27,8 @@ pub const JOB_OUTAGE: &str = "job outage max";
 
 /// Returns the periods in which no fault was active, from the first fault to `end`.
 fn fault_free_periods(state: &State, end: Nanos) -> Vec<(Nanos, Nanos)> {
-    let (mut periods, mut healed) = (Vec::new(), None);
+    let mut periods = Vec::new();
+    let mut healed = None;
     for fault in state.fault_log.faults() {
         periods.extend(healed.map(|healed| (healed, fault.from)));
         healed = healed.max(Some(fault.to));
@@ -97,7 +98,8 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
     if log.starts.last() == Some(&last) {
         title += ", and none until the end of the run";
     }
-    let (hosts, from) = (Vec::from_iter(state.observed_hosts()), last.time);
+    let hosts = Vec::from_iter(state.observed_hosts());
+    let from = last.time;
     let found = fact(Guarantee::Recovery, title, story, &evidence, &hosts).lasting(from, to);
     Ok(found.judge_parts([Part::Period { hosts, from, to }], state))
 }
@@ -119,7 +121,8 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     let restart = state
         .last_finished_restart(state.observed_hosts())
         .map(|(at, _)| at.time);
-    let (mut found, mut doubt) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut doubt = None;
     for (from, to) in fault_free_periods(state, end.time) {
         let is_last = to == end.time;
         // The runner waits only for the bound, so a slow restart at the end is left to `recovery_obstacle`.

@@ -56,7 +56,8 @@ fn title(key: &str, hosts: &[Name], runs: u64) -> String {
 }
 
 fn quote(run: &JobRun) -> String {
-    let (JobRun { host, line, .. }, index) = (run, run.started.at.index);
+    let JobRun { host, line, .. } = run;
+    let index = run.started.at.index;
     match run.is_write {
         true => format!("{host} ran {line} for this job, and it was accepted (#{index})."),
         false => format!("{host} logged '{line}' (#{index})."),
@@ -75,10 +76,8 @@ fn repetitions(runs: &[JobRun]) -> impl Iterator<Item = Part<'static>> {
 /// Returns `true` if `runs` are writes that may be idempotent, and a fault can have caused each repetition.
 fn may_be_harmless(runs: &[JobRun], state: &State) -> bool {
     let is_retry = |pair: &[JobRun]| {
-        let (from, to) = (
-            pair[0].started.earliest - excuses::notice_time(state),
-            pair[1].started.at.time,
-        );
+        let from = pair[0].started.earliest - excuses::notice_time(state);
+        let to = pair[1].started.at.time;
         // Even an insertion can be a safe retry, if its receiver recognises the job.
         pair[0].is_unacknowledged
             || (pair[1].is_write
@@ -93,10 +92,8 @@ fn repeated_runs<'a>(all: &'a Runs, state: &State) -> Vec<(&'a str, Anomaly)> {
     let describe = |(key, runs): (&'a String, &Vec<JobRun>)| {
         let quoted = &runs[..runs.len().min(QUOTED_RUNS)];
         let evidence = Vec::from_iter(quoted.iter().map(|run| run.started.at));
-        let (hosts, story) = (
-            Vec::from_iter(runs.iter().map(|run| run.host)),
-            quoted.iter().map(quote),
-        );
+        let hosts = Vec::from_iter(runs.iter().map(|run| run.host));
+        let story = quoted.iter().map(quote);
         let mut found = fact(
             Guarantee::ExactlyOnce,
             String::new(),
@@ -150,7 +147,8 @@ fn repeated_rows<'a>(log: &'a JobLog, state: &State) -> Vec<(&'a str, Anomaly)> 
             &hosts,
         );
         // Rows have no times, so without lines any fault before their reading can be the cause.
-        let (from, to) = (Nanos::ZERO, found.to);
+        let from = Nanos::ZERO;
+        let to = found.to;
         let found = match log.runs.get(key).filter(|runs| runs.len() as u64 >= rows) {
             Some(runs) => found.judge_parts(repetitions(runs), state),
             None => found.judge_parts([Part::Period { hosts, from, to }], state),
@@ -163,7 +161,8 @@ fn repeated_rows<'a>(log: &'a JobLog, state: &State) -> Vec<(&'a str, Anomaly)> 
 /// Returns the reason why the keys do not seem to name single runs.
 fn doubt_about_keys(all: &Runs, state: &State) -> Option<String> {
     let is_unprovoked = |first: &JobRun, next: &JobRun| {
-        let (from, to) = (first.started.earliest, next.started.at.time);
+        let from = first.started.earliest;
+        let to = next.started.at.time;
         next.has_process_of(first)
             && !state
                 .fault_log
@@ -211,7 +210,8 @@ fn doubt_about_keys(all: &Runs, state: &State) -> Option<String> {
 /// work, and seemed to outlast its lock. A fault or a change of the time is the better explanation.
 fn may_be_stretched(runs: &[JobRun], log: &JobLog, state: &State) -> bool {
     runs.windows(2).all(|pair| {
-        let (from, to) = (pair[0].started.at, pair[1].started.at);
+        let from = pair[0].started.at;
+        let to = pair[1].started.at;
         let end = pair[0].finished.map_or(to, |end| end.at.min(to));
         let mut faults = (state.fault_log.faults().iter()).filter(|it| it.is_active_in(from.time, to.time));
         let mut changes = log.ticks.ticks.iter().filter(|it| it.opening.change.is_some());
@@ -256,7 +256,8 @@ fn missed_ticks(log: &JobLog, state: &State) -> (Option<u64>, String) {
 fn once(log: &JobLog, state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(ONCE.name, Guarantee::ExactlyOnce, why);
     let sources = (log.writes.values()).chain(state.shape.starting_write().is_none().then_some(&log.runs));
-    let (of_rows, mut of_runs) = (repeated_rows(log, state), Vec::new());
+    let of_rows = repeated_rows(log, state);
+    let mut of_runs = Vec::new();
     // Only the strongest evidence of a repetition counts.
     let mut known = BTreeSet::from_iter(of_rows.iter().map(|(key, _)| *key));
     for runs in sources.clone() {
@@ -321,7 +322,8 @@ fn once(log: &JobLog, state: &State) -> Verdict {
 
 /// Describes the overlap of two runs, if it is certain. `first` has the earlier event.
 fn overlap(key: &str, first: &JobRun, second: &JobRun, state: &State) -> Option<Anomaly> {
-    let (end, began) = (first.finished?, second.started.at);
+    let end = first.finished?;
+    let began = second.started.at;
     let lasted = second.finished.unwrap_or(second.started);
     if first.host == second.host || end.earliest <= began.time || lasted.earliest <= first.started.at.time {
         return None;

@@ -82,11 +82,9 @@ fn have_run_early(end: Nanos, state: &State) -> bool {
 impl Fact {
     /// Judges the fact as a whole, by its hosts and its times.
     pub fn judge(self, state: &State) -> Anomaly {
-        let (hosts, from, to) = (
-            self.hosts.clone(),
-            excuses::start(&self, self.rule(state).1, state),
-            self.to,
-        );
+        let hosts = self.hosts.clone();
+        let from = excuses::start(&self, self.rule(state).1, state);
+        let to = self.to;
         self.judge_parts([Part::Period { hosts, from, to }], state)
     }
 

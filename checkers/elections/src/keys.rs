@@ -222,10 +222,8 @@ impl Tally {
 
 /// Counts `others`, and names the first of them: `2 more keys: 1, 5`.
 pub(crate) fn name_others<'a>(others: impl Iterator<Item = &'a str> + Clone, one: &str, many: &str) -> Option<String> {
-    let (number, named) = (
-        others.clone().count(),
-        Vec::from_iter(others.take(NAMED_KEYS)).join(", "),
-    );
+    let number = others.clone().count();
+    let named = Vec::from_iter(others.take(NAMED_KEYS)).join(", ");
     let rest = if number > NAMED_KEYS { " and others" } else { "" };
     let noun = if number == 1 { one } else { many };
     (number > 0).then(|| format!("{number} more {noun}: {named}{rest}"))

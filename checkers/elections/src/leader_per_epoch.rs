@@ -41,7 +41,9 @@ impl Checker for LeaderPerEpoch {
             return;
         };
         self.claims += 1;
-        let (host, epoch, at) = (belief.host, claim.epoch, belief.recorded_at);
+        let host = belief.host;
+        let epoch = claim.epoch;
+        let at = belief.recorded_at;
         let (other, since) = *self.leaders.entry(epoch).or_insert((host, at));
         if other == host || !self.rivals.insert((epoch, host)) {
             return;

@@ -285,7 +285,8 @@ fn invoked(event: &Event, values: &mut Values) -> Option<Operation> {
         Body::Get { host, .. } => (host, RegisterOp::Read(NIL)),
         Body::Set { host, value } => (host, RegisterOp::Write(values.number(Some(value)))),
         Body::Cas { host, from, to } => {
-            let (from, to) = (values.number(from), values.number(Some(to)));
+            let from = values.number(from);
+            let to = values.number(Some(to));
             (host, RegisterOp::Cas { from, to })
         }
         _ => return None,

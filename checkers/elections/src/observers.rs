@@ -35,10 +35,12 @@ impl Checker for EpochsPerObserver {
     fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
         let Some(epoch) = belief.status.epoch else { return };
-        let (host, at) = (belief.host, belief.recorded_at);
+        let host = belief.host;
+        let at = belief.recorded_at;
         let (incarnation, reported) = self.reported.get_or_insert(host, Default::default);
         if *incarnation != belief.incarnation {
-            (*incarnation, *reported) = (belief.incarnation, Vec::new());
+            *incarnation = belief.incarnation;
+            *reported = Vec::new();
         }
         let newest = reported.last().map(|(_, epoch)| *epoch);
         if let Some(invoked) = belief.invoked_at {

@@ -76,12 +76,15 @@ pub(crate) fn crowded_intervals(
         }
     }
     changes.sort_unstable();
-    let (mut leaders, mut since, mut intervals) = (0, from, Vec::new());
+    let mut leaders = 0;
+    let mut since = from;
+    let mut intervals = Vec::new();
     for (time, change) in changes {
         if leaders > state.shape.holders() as isize && since < time {
             intervals.push((since, time));
         }
-        (leaders, since) = (leaders + change, time);
+        leaders = leaders + change;
+        since = time;
     }
     intervals
 }

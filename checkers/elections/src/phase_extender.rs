@@ -47,7 +47,8 @@ const JOB_INTERVAL: Nanos = Nanos::millis(200);
 
 /// Returns the phase extender for a run, or `None` if no rule applies to it.
 pub fn phase_extender(header: &Header) -> Option<Box<dyn PhaseExtender>> {
-    let (signal, awaits_takeover) = (header.plan.deploy.judged_signal(), header.plan.awaits_takeover());
+    let signal = header.plan.deploy.judged_signal();
+    let awaits_takeover = header.plan.awaits_takeover();
     // In a survey, `init` chooses the times of the faults. Its hosts include servers, which send no request.
     if signal.map_or(!awaits_takeover, |signal| signal.survey) {
         return None;
@@ -183,7 +184,8 @@ impl OpenAnomalies {
         let time_of_proof = (self.line_delay + answer_time) * u64::from(PROOF_LINES);
         // A single line is a proof only after two reports of a witness.
         let reports = self.state.header.plan.witness_heartbeat().unwrap_or_default() * 3;
-        let (time_of_proof, silence) = (time_of_proof.max(reports), self.silence().max(reports));
+        let time_of_proof = time_of_proof.max(reports);
+        let silence = self.silence().max(reports);
         let time_of_proof = time_of_proof.max(self.round() * PROOF_ROUNDS);
         let is_proven = |(first, lines)| lines >= PROOF_LINES && now >= first + time_of_proof;
         self.last_stray.is_some_and(|last| now < last + silence) && !self.unexcused.is_some_and(is_proven)
@@ -263,7 +265,8 @@ impl PhaseExtender for OpenAnomalies {
         }
         match &event.body {
             Body::Fault(_) | Body::Heal(_) => {
-                (self.lines_since_change, self.unexcused) = (0, None);
+                self.lines_since_change = 0;
+                self.unexcused = None;
                 self.worked_keys.values_mut().for_each(|has_worked| *has_worked = false);
             }
             _ => self.note_work(event),

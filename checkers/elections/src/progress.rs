@@ -191,7 +191,9 @@ impl Checker for Progress {
         if std::mem::take(&mut self.is_outdated) {
             let majority = find_majority(state).filter(|_| state.is_faults_phase());
             if majority != self.majority || matches!(event.body, Body::Stalled { .. }) {
-                (self.majority, self.since, self.late_answers) = (majority, Some(at), SmallMap::default());
+                self.majority = majority;
+                self.since = Some(at);
+                self.late_answers = SmallMap::default();
                 self.majority_since = Some(at);
             }
         }
@@ -200,7 +202,8 @@ impl Checker for Progress {
         };
         let belief = state.belief_from_event.as_ref();
         if state.last_finished_restart([host].into_iter()) == Some((at, host)) && majority.candidates.contains(&host) {
-            (self.last_startup, self.late_answers) = (Some(at), SmallMap::default());
+            self.last_startup = Some(at);
+            self.late_answers = SmallMap::default();
         }
         let has_led = belief.is_some_and(|belief| belief.leadership_claim().is_some())
             || matches!(event.body, Body::Deposed { .. });
@@ -214,7 +217,9 @@ impl Checker for Progress {
             self.hangs.note_claim(host, at, available, state);
         }
         if has_led && (majority.reachable.contains(&host) || state.may_lock_in_folder()) {
-            (self.since, self.late_answers, self.is_reported) = (Some(at), SmallMap::default(), false);
+            self.since = Some(at);
+            self.late_answers = SmallMap::default();
+            self.is_reported = false;
             self.has_new_server = false;
         } else if let Some(invoked) = belief.and_then(|belief| belief.invoked_at)
             && let Some(bound) = state

@@ -165,7 +165,8 @@ impl RealTime {
         // A reign with a violation is counted now, and is not checked again.
         self.judged += u64::from(belief.invoked_at.is_none());
         self.incarnations.or_default(belief.host).judged = Some(reign);
-        let (host, epoch_or_token) = (belief.host, self.number.noun());
+        let host = belief.host;
+        let epoch_or_token = self.number.noun();
         let story = vec![
             format!("{holder} used {epoch_or_token} {high} (#{event}).", event = known.index),
             format!(
@@ -234,7 +235,8 @@ impl Checker for RealTime {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let (guarantee, epoch_or_token) = (self.number.guarantee(), self.number.noun());
+        let guarantee = self.number.guarantee();
+        let epoch_or_token = self.number.noun();
         if self.judged == 0 && self.findings.is_empty() {
             let why = format!(
                 "no {epoch_or_token} could be compared, because no reign is known to have begun after another one"

@@ -73,7 +73,8 @@ impl Recovery {
             ),
         ];
         if let Some(claim) = self.first_claim {
-            let (late, index) = (claim.time - began.time, claim.index);
+            let late = claim.time - began.time;
+            let index = claim.index;
             story.push(format!(
                 "The first leader was elected {late} after the recovery phase began (#{index})."
             ));
@@ -134,7 +135,8 @@ impl Recovery {
         let Agreement::Agreed(leader, claim) = state.final_agreement() else {
             return None;
         };
-        let (host, epoch) = (leader.host, claim.epoch);
+        let host = leader.host;
+        let epoch = claim.epoch;
         let led_before = state.beliefs.reigns().iter().rev().any(|reign| {
             let confirmed = reign
                 .last_answered_operation
@@ -202,7 +204,8 @@ impl Checker for Recovery {
 }
 
 pub(crate) fn availability(state: &State) -> Vec<Measurement> {
-    let (outages, mut figures) = (state.outages(), Vec::new());
+    let outages = state.outages();
+    let mut figures = Vec::new();
     // With several holders, the next election need not replace the previous leader.
     if state.shape.leading_hosts() > 1 {
         return figures;

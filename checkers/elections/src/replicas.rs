@@ -47,7 +47,8 @@ impl ReplicaAgreement {
                 )
             });
             let title = format!("{other} and {server} have different revisions at index {index} of the log");
-            let (evidence, hosts) = ([before, at], [other, server]);
+            let evidence = [before, at];
+            let hosts = [other, server];
             (self.findings).add(fact(
                 Guarantee::ReplicaAgreement,
                 title,
@@ -74,7 +75,8 @@ impl Checker for ReplicaAgreement {
                 self.compare_positions(*server, *state, event.position());
             }
             (Body::BackgroundWrites { count, .. }, Some((_, last, writes))) => {
-                (*last, *writes) = (event.time, writes.saturating_add(*count));
+                *last = event.time;
+                *writes = writes.saturating_add(*count);
             }
             (Body::BackgroundWrites { .. }, none) => *none = Some((event.time, event.time, 0)),
             _ => {}

@@ -110,7 +110,8 @@ fn last_error(how: &str) -> &str {
 }
 
 fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomaly {
-    let ((first, first_log), (last, last_log)) = (&crashes[0], &crashes[crashes.len() - 1]);
+    let (first, first_log) = &crashes[0];
+    let (last, last_log) = &crashes[crashes.len() - 1];
     let mut story = vec![format!("A process on {host} crashed (#{}): {first_log}", first.index)];
     let mut evidence = vec![*first, *last];
     let mut title = format!("{host} crashed {}", count(crashes.len() as u64, "time", "times"));

@@ -47,7 +47,8 @@ impl Checker for Standbys {
         if self.elected == 0 {
             return Verdict::not_applicable(CHECKER.name, "the run ended without a leader, or ended early");
         }
-        let (led, stuck) = (count(self.elected, "candidate", "candidates"), self.stuck.len());
+        let led = count(self.elected, "candidate", "candidates");
+        let stuck = self.stuck.len();
         let summary = format!("{led} led in turn, and {stuck} did not");
         Verdict::new(CHECKER.name, summary, std::mem::take(&mut self.stuck))
     }

@@ -57,14 +57,10 @@ impl Checker for Starts {
             );
             return Verdict::new(CHECKER.name, summary, Vec::new());
         }
-        let (hosts, bound) = (
-            Vec::from_iter(self.open.keys().copied()),
-            state.max_recovery_time().unwrap_or_default(),
-        );
-        let (names, pattern) = (
-            name::format_list(hosts.clone()),
-            state.header.plan.deploy.judged_signal(),
-        );
+        let hosts = Vec::from_iter(self.open.keys().copied());
+        let bound = state.max_recovery_time().unwrap_or_default();
+        let names = name::format_list(hosts.clone());
+        let pattern = state.header.plan.deploy.judged_signal();
         let sign = match pattern.and_then(|signal| signal.started.as_ref()) {
             Some(pattern) => format!("logged no line that matches started = '{pattern}'"),
             None => "did not exit with 0".into(),

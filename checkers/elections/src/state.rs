@@ -395,13 +395,11 @@ impl State {
 
     /// Returns the parts of the time from `from` to `to` in which none of `hosts` was paused.
     pub fn running_at_once(&self, hosts: &[Name], from: Nanos, to: Nanos) -> Vec<(Nanos, Nanos)> {
-        let (start, end) = (
-            Position { index: 0, time: from },
-            Position {
-                index: u64::MAX,
-                time: to,
-            },
-        );
+        let start = Position { index: 0, time: from };
+        let end = Position {
+            index: u64::MAX,
+            time: to,
+        };
         hosts.iter().fold(vec![(from, to)], |common, host| {
             let running = self.pauses.running_intervals(*host, start, end);
             let cut =
@@ -460,7 +458,8 @@ impl State {
     /// Returns the verdict of the checker of `guarantee`, which compares epochs, if the election has no epochs. Returns
     /// `None` if epochs are expected, because a built-in system or the user's plan promises the guarantee.
     pub fn verdict_without_epochs(&self, guarantee: Guarantee) -> Option<Verdict> {
-        let (plan, reigns) = (&self.header.plan, self.beliefs.reigns());
+        let plan = &self.header.plan;
+        let reigns = self.beliefs.reigns();
         let is_assumed = plan.system == deploy::SYSTEM_NAME && !plan.deploy.promises.contains_key(&guarantee);
         let is_optional = is_assumed || self.promise_for(guarantee).is_none();
         (is_optional && !reigns.is_empty() && reigns.iter().all(|reign| reign.claim.epoch.is_none()))

@@ -157,7 +157,9 @@ impl Stretch {
     }
 
     fn describe(&self, state: &State) -> Fact {
-        let (reigns, bound, blame) = (state.beliefs.reigns(), bound(state), self.blame(state));
+        let reigns = state.beliefs.reigns();
+        let bound = bound(state);
+        let blame = self.blame(state);
         let host = reigns[self.reign].host;
         let mut title = format!("{host} did not step down within {bound}");
         let mut hosts = vec![host];
@@ -168,7 +170,8 @@ impl Stretch {
                 (cause, new.first_evidence, new.host, "had a successor")
             }
             Reason::Rival(rival) => {
-                let (own, rival) = (&reigns[self.reign], &reigns[rival]);
+                let own = &reigns[self.reign];
+                let rival = &reigns[rival];
                 let (first, second) = if own.first_evidence < rival.first_evidence {
                     (own, rival)
                 } else {
@@ -182,7 +185,8 @@ impl Stretch {
             }
             Reason::Surplus => {
                 hosts.extend(earlier_holders(self.reign, state).iter().map(|old| old.host));
-                let (others, holders) = (name::format_list(hosts[1..].iter().copied()), state.shape.holders());
+                let others = name::format_list(hosts[1..].iter().copied());
+                let holders = state.shape.holders();
                 title = format!("more than {holders} hosts led, and none of them stepped down within {bound}");
                 let cause = format!("{host} took a permit while {others} held all {holders}");
                 (cause, reigns[self.reign].first_evidence, host, "had no free permit")
@@ -192,7 +196,8 @@ impl Stretch {
                 (format!("No server could reach {host}"), lost, host, "had no contact")
             }
         };
-        let (first, last) = (self.first_answer, self.last_answer);
+        let first = self.first_answer;
+        let last = self.last_answer;
         let mut story = vec![
             format!("{cause} (#{}).", began.index),
             format!(
@@ -224,7 +229,8 @@ impl Stretch {
             noticed: None,
             is_endless: state.is_at_end(self.end(state), Nanos::ZERO),
         };
-        let (deadline, end) = (rivals.began + bound(state) + TOLERANCE, self.end(state));
+        let deadline = rivals.began + bound(state) + TOLERANCE;
+        let end = self.end(state);
         let next = |time: Nanos| {
             Some(time.max(deadline))
                 .filter(|time| *time <= end)
@@ -267,7 +273,8 @@ impl StepDown {
 
     fn note_answer(&mut self, reign: usize, invoked: Position, at: Position, state: &State) {
         let reigns = state.beliefs.reigns();
-        let (host, mut reasons) = (reigns[reign].host, self.reasons(&reigns[reign], state));
+        let host = reigns[reign].host;
+        let mut reasons = self.reasons(&reigns[reign], state);
         if reasons.is_empty() && self.open.is_empty() {
             return;
         }
@@ -303,7 +310,8 @@ impl StepDown {
             };
             reasons.swap_remove(n);
             stretch.skipped += at.time - stretch.last_answer.time - usual_gap;
-            (stretch.last_answer, stretch.until) = (at, stretch.until.max(invoked.time));
+            stretch.last_answer = at;
+            stretch.until = stretch.until.max(invoked.time);
             false
         };
         let ended = self.open.extract_if(.., has_ended);

@@ -31,7 +31,8 @@ pub(crate) fn follows_held_work(fact: &Fact, state: &State) -> bool {
         Exclusion | StepDown | ExclusiveWork | ExactlyOnce
     ) && fact.kind != Kind::BrokenTurn;
     let explains = |catch: &StepCatch| {
-        let ((host, caught, _), released) = (catch.caught.as_ref()?, catch.released?);
+        let (host, caught, _) = catch.caught.as_ref()?;
+        let released = catch.released?;
         let is_after = caught.time <= fact.to && fact.to <= released.time + notice_time(state);
         Some(catch.is_held_work(state.header.failure_timeout()) && fact.hosts.contains(host) && is_after)
     };
@@ -39,11 +40,10 @@ pub(crate) fn follows_held_work(fact: &Fact, state: &State) -> bool {
 }
 
 fn describe(catch: &StepCatch) -> Option<String> {
-    let ((host, _, request), hold) = (catch.caught.as_ref()?, catch.hold().unwrap_or_default());
-    let (step, rival) = (
-        &request.step,
-        catch.passed.map(|(rival, _)| format!(" while {rival} went on")),
-    );
+    let (host, _, request) = catch.caught.as_ref()?;
+    let hold = catch.hold().unwrap_or_default();
+    let step = &request.step;
+    let rival = catch.passed.map(|(rival, _)| format!(" while {rival} went on"));
     Some(match catch.fault.disturbance {
         _ if catch.fault.then.is_some() => format!(
             "a {} hit {host} at the answer to {step}",

@@ -333,7 +333,8 @@ impl Checker for Takeovers {
         if let (Body::Fault(step), Kind::Invoke) = (&event.body, event.kind) {
             self.begin(step, event.position(), state);
         }
-        let (holders, mut successor) = (self.holders.as_ref().expect("the first event sets them"), None);
+        let holders = self.holders.as_ref().expect("the first event sets them");
+        let mut successor = None;
         for removal in &mut self.open {
             // One host takes only one permit of a semaphore.
             removal

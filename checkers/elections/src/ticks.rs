@@ -53,11 +53,9 @@ fn unfinished<'a>(past: &'a [Past]) -> impl Iterator<Item = Fact> + 'a {
 
 /// Describes the end of all jobs, if the last two of the `past` ticks show it.
 fn stall(past: &[Past], log: &JobLog, state: &State) -> Option<Fact> {
-    let (last, healed, both) = (
-        log.starts.last()?,
-        state.phases.get(&RunPhase::Recovery)?,
-        past.last_chunk::<2>()?,
-    );
+    let last = log.starts.last()?;
+    let healed = state.phases.get(&RunPhase::Recovery)?;
+    let both = past.last_chunk::<2>()?;
     let is_lost = |(tick, [due, _]): &Past| tick.jobs.is_empty() && tick.opening.change.is_none() && due > healed;
     let [(first, _), (second, [_, end])] = both;
     if !both.iter().all(is_lost) || last > end || state.fault_log.faults().is_empty() {
@@ -70,10 +68,8 @@ fn stall(past: &[Past], log: &JobLog, state: &State) -> Option<Fact> {
             first.opening.tick, second.opening.tick
         ),
     ];
-    let (title, hosts) = (
-        "no job ran again after all faults were healed",
-        Vec::from_iter(state.observed_hosts()),
-    );
+    let title = "no job ran again after all faults were healed";
+    let hosts = Vec::from_iter(state.observed_hosts());
     let found = fact(Guarantee::Recovery, title.into(), story, &[*last], &hosts);
     Some(found.lasting(last.time, end.time))
 }

@@ -73,7 +73,8 @@ impl TokenPerReign {
             true => format!("{host} had token {token} before and after a restart"),
             false => format!("{other} and {host} both had token {token}", other = owner.host),
         };
-        let (evidence, hosts) = ([owner.at, at], [owner.host, host]);
+        let evidence = [owner.at, at];
+        let hosts = [owner.host, host];
         let found = fact(Guarantee::TokenPerReign, title, story, &evidence, &hosts);
         self.findings.add(found);
     }

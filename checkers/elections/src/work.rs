@@ -69,10 +69,13 @@ fn next_line<'a>(shift: &Shift<'a>, time: Nanos) -> Option<&'a Line> {
 /// Returns alternating turns whose work happened at or after `time`. The first side begins.
 fn alternate(sides: [&[Shift]; 2], time: Nanos) -> impl Iterator<Item = Turn> {
     sides.into_iter().cycle().scan(time, |time, side| {
-        let (after, mut earliest, mut last) = (*time, Nanos::MAX, None);
+        let after = *time;
+        let mut earliest = Nanos::MAX;
+        let mut last = None;
         for shift in side {
             let line = next_line(shift, after)?;
-            (earliest, last) = (earliest.min(line.earliest), last.max(Some(line.at)));
+            earliest = earliest.min(line.earliest);
+            last = last.max(Some(line.at));
         }
         let at = last?;
         *time = at.time + Nanos(1);
@@ -101,7 +104,8 @@ impl<'a> Overlap<'a> {
 
     /// Returns the earliest and the latest time of the first proof that lies after `time`.
     fn next_proof(&self, time: Nanos) -> Option<(Nanos, Nanos)> {
-        let [a, b] = [&self.sides[0][..], &self.sides[1][..]];
+        let a = &self.sides[0][..];
+        let b = &self.sides[1][..];
         let proofs = [[a, b], [b, a]].into_iter().filter_map(|sides| {
             let mut turns = alternate(sides, time).skip(PROOF - 2);
             Some((turns.next()?.earliest, turns.next()?.at.time))
@@ -136,7 +140,8 @@ impl<'a> Overlap<'a> {
     }
 
     fn rivals(&self, state: &State) -> Rivals {
-        let (hosts, began) = (self.hosts(), self.interval().0);
+        let hosts = self.hosts();
+        let began = self.interval().0;
         let mut rivals = match self.reigns(state) {
             Some(reigns) => blame::rivals(state, &reigns, began),
             None => Rivals {
@@ -168,7 +173,8 @@ impl<'a> Overlap<'a> {
     }
 
     fn describe(&self, state: &State) -> Anomaly {
-        let (hosts, proof) = (self.hosts(), self.proof());
+        let hosts = self.hosts();
+        let proof = self.proof();
         let mut named = hosts.clone();
         if hosts.len() > 2 {
             named.sort_by_key(Name::numeric_sort_key);
@@ -224,7 +230,8 @@ impl<'a> Overlap<'a> {
 
 /// Finds all overlaps of more than `holders` shifts. The shifts must be ordered by their first lines.
 fn overlaps<'a>(shifts: &[Shift<'a>], holders: usize) -> Vec<Overlap<'a>> {
-    let (mut found, mut open) = (Vec::new(), Vec::<Shift>::new());
+    let mut found = Vec::new();
+    let mut open = Vec::<Shift>::new();
     for &new in shifts {
         open.retain(|old| old.lines.last().is_some_and(|last| last.at > new.lines[0].at));
         open.sort_by_key(|old| old.lines.last().map(|last| last.at));
@@ -253,7 +260,8 @@ impl Checker for Work {
         let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::ExclusiveWork, why);
         match state.activity.work.longest_ordered_sequence() {
             n if n <= PROOF && !has_lines => {
-                let (writes, needed) = (count(n as u64, "accepted write", "accepted writes"), PROOF + 1);
+                let writes = count(n as u64, "accepted write", "accepted writes");
+                let needed = PROOF + 1;
                 return unknown(&format!(
                     "the run has {writes} in a certain order, and a proof needs {needed}: select a more frequent \
                      request, or increase --time-limit"
@@ -269,19 +277,23 @@ impl Checker for Work {
             }
             _ => {}
         }
-        let (mut longest, mut lasting, mut anomalies) = (Nanos::ZERO, 0.0, Vec::new());
+        let mut longest = Nanos::ZERO;
+        let mut lasting = 0.0;
+        let mut anomalies = Vec::new();
         for overlap in [written, logged]
             .iter()
             .flat_map(|it| overlaps(it, state.shape.holders()))
         {
-            let (found, duration) = (overlap.describe(state), overlap.duration(state));
+            let found = overlap.describe(state);
+            let duration = overlap.duration(state);
             if found.severity == Severity::Violation || duration > excuses::notice_time(state) {
                 self.lasting_rivals.extend(&found.hosts);
             }
             if let Some([a, b]) = overlap.reigns(state).as_deref()
                 && a.definitely_led_until().min(b.definitely_led_until()).time <= found.to + excuses::notice_time(state)
             {
-                let (a, b) = (a.first_evidence, b.first_evidence);
+                let a = a.first_evidence;
+                let b = b.first_evidence;
                 self.confirmed_overlaps.push([a.min(b), a.max(b)]);
             }
             longest = longest.max(duration);

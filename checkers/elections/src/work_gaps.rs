@@ -73,10 +73,8 @@ impl Hangs {
 
 fn stall(state: &State) -> Option<Fact> {
     let (last, host) = state.activity.work.rhythm.last.filter(|_| state.has_steady_work())?;
-    let (healed, end) = (
-        state.phases.get(&RunPhase::Recovery)?,
-        state.phases.get(&RunPhase::Final)?,
-    );
+    let healed = state.phases.get(&RunPhase::Recovery)?;
+    let end = state.phases.get(&RunPhase::Final)?;
     // The lack of a leader is another anomaly.
     let leader = state.beliefs.leaders().iter().next()?;
     let is_late = last < *healed && end.time >= healed.time + state.max_recovery_time()?;

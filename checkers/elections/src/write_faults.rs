@@ -121,7 +121,9 @@ fn with_rivals(catch: &Catch) -> impl Iterator<Item = (&SeenWrite, &SeenWrite)> 
 }
 
 fn accepted_late(own: &SeenWrite, rival: &SeenWrite, [held, released]: [Position; 2], state: &State) -> Anomaly {
-    let (host, successor, kind) = (own.host, rival.host, &own.write.kind);
+    let host = own.host;
+    let successor = rival.host;
+    let kind = &own.write.kind;
     // A server cannot compare a token with one that only another server has got.
     let tokens =
         (own.write.token.zip(rival.write.token)).filter(|(old, new)| old < new && own.write.to == rival.write.to);
@@ -146,7 +148,8 @@ fn accepted_late(own: &SeenWrite, rival: &SeenWrite, [held, released]: [Position
 }
 
 fn accepted_again(lost: &SeenWrite, retry: &SeenWrite) -> Fact {
-    let (job, kind) = (lost.write.job.as_deref().unwrap_or_default(), &lost.write.kind);
+    let job = lost.write.job.as_deref().unwrap_or_default();
+    let kind = &lost.write.kind;
     let story = vec![
         format!(
             "The resource accepted {kind} of {}, and the answer was lost (#{}).",
@@ -162,7 +165,8 @@ fn accepted_again(lost: &SeenWrite, retry: &SeenWrite) -> Fact {
         },
     ];
     let title = format!("after a lost answer, the resource accepted {kind} twice for the job '{job}'");
-    let (evidence, hosts) = ([lost.at, retry.at], [lost.host, retry.host]);
+    let evidence = [lost.at, retry.at];
+    let hosts = [lost.host, retry.host];
     let found = fact(Guarantee::ExactlyOnce, title, story, &evidence, &hosts);
     match retry.write.has_added() {
         true => found,
@@ -194,7 +198,9 @@ impl Checker for WriteFaults {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let (mut anomalies, mut safe, mut why) = (Vec::new(), None, "the fault found no target".to_string());
+        let mut anomalies = Vec::new();
+        let mut safe = None;
+        let mut why = "the fault found no target".to_string();
         for (fault, catch) in self.log.0.iter().filter(|(_, catch)| catch.kind == self.kind) {
             let outcome = match self.kind {
                 WriteFault::Late => self.judge_held(*fault, catch, state),

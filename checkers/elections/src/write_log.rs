@@ -199,7 +199,8 @@ impl WriteLog {
                 it.unjudged_kind.is_none() || it.is_undecided || may_have_added || !has_fault_before(it.ended)
             };
             Vec::from_iter(all.iter().filter(counts)).windows(2).find_map(|pair| {
-                let (from, to) = (pair[0].sent - REACTION, pair[1].ended);
+                let from = pair[0].sent - REACTION;
+                let to = pair[1].ended;
                 let is_retry = !pair[1].adds && faults.faults().iter().any(|fault| fault.is_active_in(from, to));
                 let (host, kind) = pair.iter().find_map(|it| Some((it.host, it.unjudged_kind.as_ref()?)))?;
                 (is_strict || !is_retry).then(|| {
@@ -223,7 +224,8 @@ impl WriteLog {
 
     /// Quotes the kinds that have the most sequences of three letters in common with `pattern`.
     fn nearest(&self, pattern: &str) -> String {
-        let (wanted, mut kinds) = (pattern.to_lowercase(), Vec::from_iter(&self.kinds));
+        let wanted = pattern.to_lowercase();
+        let mut kinds = Vec::from_iter(&self.kinds);
         let wanted = BTreeSet::from_iter(wanted.as_bytes().windows(3));
         kinds.sort_by_cached_key(|kind| {
             let kind = kind.to_lowercase();

@@ -73,7 +73,9 @@ fn describe(title: String, writes: &[&Write]) -> Fact {
 fn wrong_tokens(writes: &[Write]) -> Vec<Fact> {
     // For each write, the last one with the highest token up to it.
     let mut highest = Vec::<&Write>::with_capacity(writes.len());
-    let (mut owners, mut seen, mut found) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+    let mut owners = BTreeMap::new();
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
     for write in writes {
         highest.push(
             highest
@@ -89,7 +91,8 @@ fn wrong_tokens(writes: &[Write]) -> Vec<Fact> {
         let owner = owners.insert(token, write).filter(|it| it.host != host);
         if let Some((before, high)) = before.and_then(|it| Some((it, it.token.filter(|high| *high > token)?))) {
             if seen.insert((token, high)) {
-                let (action, other) = (write.action(), before.host);
+                let action = write.action();
+                let other = before.host;
                 let title = format!("{host} {action} after the token {high} of {other}, and it was accepted");
                 found.push(describe(title, &[before, write]));
             }
@@ -107,7 +110,8 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
         let own = elections.iter().rfind(|(own, at)| *own == host && *at <= until);
         own.map(|(_, at)| *at)
     };
-    let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
     for (n, write) in writes.iter().enumerate().filter(|(_, it)| it.token.is_none()) {
         let pair = |other: &Write| (write.host.min(other.host), write.host.max(other.host));
         let before = writes[..write.predecessors(writes)].last();
@@ -131,7 +135,9 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
             .take_while(|it| it.ended <= write.ended + notice_time(state));
         let goes_on = |it: &Write| it.host == write.host && it.sent > after.at.time;
         if old.is_some() && old < new && seen.insert(pair(before)) && !soon.any(goes_on) {
-            let (host, action, other) = (write.host, write.action(), before.host);
+            let host = write.host;
+            let action = write.action();
+            let other = before.host;
             let title = format!("{host} {action} after {other} had taken over, and no fence refused it");
             found.push(describe(title, &[before, write, after]).of_kind(Kind::LateWrite));
         }

@@ -28,7 +28,9 @@ enum Client {
 fn generate() -> Vec<OpEvent> {
     let mut rng = ChaCha8Rng::seed_from_u64(0);
     let mut clients: Vec<(i64, Client)> = (0..10).map(|process| (process, Client::Idle)).collect();
-    let (mut next_process, mut is_free, mut token) = (10, true, 0);
+    let mut next_process = 10;
+    let mut is_free = true;
+    let mut token = 0;
     let mut events = Vec::with_capacity(EVENTS);
     while events.len() < EVENTS {
         let client = &mut clients[rng.random_range(0..10)];
@@ -41,12 +43,14 @@ fn generate() -> Vec<OpEvent> {
                 Client::Acquiring
             }
             Client::Acquiring if is_free => {
-                (is_free, token) = (false, token + 1);
+                is_free = false;
+                token = token + 1;
                 Client::Acquired(token)
             }
             Client::Acquiring if rng.random_ratio(1, 400) => {
                 record(EventKind::Info, "acquire", Value::Nil);
-                (client.0, next_process) = (next_process, next_process + 1);
+                client.0 = next_process;
+                next_process = next_process + 1;
                 Client::Idle
             }
             Client::Acquiring => Client::Acquiring,
@@ -64,7 +68,8 @@ fn generate() -> Vec<OpEvent> {
             }
             Client::Released if rng.random_ratio(1, 100) => {
                 record(EventKind::Info, "release", Value::Nil);
-                (client.0, next_process) = (next_process, next_process + 1);
+                client.0 = next_process;
+                next_process = next_process + 1;
                 Client::Idle
             }
             Client::Released => {

@@ -57,10 +57,8 @@ fn check_error(format: Format, text: &str, expected: &str) {
 
 #[test]
 fn an_edn_file_is_a_vector_or_a_list_or_a_sequence_of_maps() {
-    let (a, b) = (
-        "{:process 0, :type :invoke, :f :read, :value nil}",
-        "{:type :ok :process 0 :f :read :value 4}",
-    );
+    let a = "{:process 0, :type :invoke, :f :read, :value nil}";
+    let b = "{:type :ok :process 0 :f :read :value 4}";
     let expected = ["1 0 invoke read nil", "2 0 ok read 4"];
     for text in [
         format!("[{a}\n {b}]"),

@@ -146,7 +146,9 @@ fn test_file(rng: &mut ChaCha8Rng, format: Format) -> (u64, usize) {
 
 fn fuzz(format: Format, continues: impl Fn(u64) -> bool) {
     let mut rng = common::rng(&format!("fuzz {format}"));
-    let (mut files, mut events, mut memory) = (0, 0, 0);
+    let mut files = 0;
+    let mut events = 0;
+    let mut memory = 0;
     while continues(files) {
         let (more, used) = test_file(&mut rng, format);
         files += 1;

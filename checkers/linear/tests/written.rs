@@ -103,7 +103,9 @@ fn trace(events: &[OpEvent]) -> Vec<String> {
 
 #[test]
 fn a_trace_has_one_bar_per_operation() {
-    let (a, b, c) = (Process::Client(1), Process::Client(2), Process::Client(3));
+    let a = Process::Client(1);
+    let b = Process::Client(2);
+    let c = Process::Client(3);
     let nemesis = Process::Other("nemesis".into());
     let cas = Value::List(vec![Value::Int(1), Value::Int(2)]);
     let events = [

@@ -24,7 +24,8 @@ pub(crate) fn stands_for_container(launch: &LaunchRequest) -> bool {
 
 /// Joins the frames of two streams so that none interrupts a line of the other. The flag marks standard error.
 pub(crate) fn whole_lines(frames: impl Iterator<Item = (bool, Bytes)>) -> impl Iterator<Item = Bytes> {
-    let (mut frames, mut streams) = (frames.fuse(), [BytesMut::new(), BytesMut::new()]);
+    let mut frames = frames.fuse();
+    let mut streams = [BytesMut::new(), BytesMut::new()];
     std::iter::from_fn(move || {
         for (is_error, frame) in &mut frames {
             let pending = &mut streams[usize::from(is_error)];
@@ -48,8 +49,14 @@ pub(crate) struct Output {
 impl Output {
     /// The output ends when the sender is dropped.
     pub fn channel() -> (SyncSender<Bytes>, Output) {
-        let ((sender, frames), first_line) = (sync_channel(WAITING_FRAMES), None);
-        (sender, Output { first_line, frames })
+        let (sender, frames) = sync_channel(WAITING_FRAMES);
+        (
+            sender,
+            Output {
+                first_line: None,
+                frames,
+            },
+        )
     }
 
     /// Adds the lines of `others`. The result ends with this output.
@@ -135,7 +142,8 @@ mod tests {
 
     #[test]
     fn merged_outputs_keep_their_lines_and_end_with_the_first() {
-        let ((main, first), (other, second)) = (Output::channel(), Output::channel());
+        let (main, first) = Output::channel();
+        let (other, second) = Output::channel();
         let merged = first.merged_with(vec![second]).unwrap();
         main.send("lea".into()).unwrap();
         other.send("other\n".into()).unwrap();

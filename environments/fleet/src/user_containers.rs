@@ -94,7 +94,8 @@ impl<C: UserContainers> HostBackend for ContainerHosts<C> {
     }
 
     fn process_exits(&self) -> Receiver<ProcessExit> {
-        let (exits, translate) = (self.0.fleet().process_exits(), self.0.exit_translator());
+        let exits = self.0.fleet().process_exits();
+        let translate = self.0.exit_translator();
         let (sender, receiver) = channel();
         // Without the thread, the channel closes, which fails the run.
         let _ = spawn_named("container exits", move || {

@@ -291,15 +291,13 @@ impl BoundedFile {
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         for chunk in bytes.chunks(CHUNK) {
-            let (file, added) = (
-                File::options()
-                    .read(true)
-                    .write(true)
-                    .create(true)
-                    .truncate(false)
-                    .open(&self.path)?,
-                chunk.len() as u64,
-            );
+            let file = File::options()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open(&self.path)?;
+            let added = chunk.len() as u64;
             if self.length + added > self.limit {
                 self.omit_middle(&file, self.limit / 2, self.limit / 4)?;
             }
@@ -315,7 +313,8 @@ impl BoundedFile {
         let omitted = self.total - head - tail;
         let note = format!("\n{NOTE_START}{omitted} bytes omitted; --log-limit sets the size of logs]\n");
         file.write_all_at(note.as_bytes(), head)?;
-        let (from, to) = (self.length - tail, head + note.len() as u64);
+        let from = self.length - tail;
+        let to = head + note.len() as u64;
         for offset in (0..tail).step_by(CHUNK) {
             let mut chunk = vec![0; CHUNK.min((tail - offset) as usize)];
             file.read_exact_at(&mut chunk, from + offset)?;
@@ -345,7 +344,10 @@ pub fn read_timed_lines(run_dir: &Path, hosts: &[Name], mut receive: impl FnMut(
         let (Some((host, process)), Ok(file)) = (hosts.iter().find_map(split), File::open(&path)) else {
             continue;
         };
-        let (mut input, mut line, mut time, mut is_cut) = (BufReader::new(file), Vec::new(), Nanos::ZERO, false);
+        let mut input = BufReader::new(file);
+        let mut line = Vec::new();
+        let mut time = Nanos::ZERO;
+        let mut is_cut = false;
         while (&mut input)
             .take(CHUNK as u64)
             .read_until(b'\n', &mut line)
@@ -455,12 +457,14 @@ mod tests {
 
     #[test]
     fn lines_with_times_are_ordered_and_bounded() {
-        let (dir, host) = (tempfile::tempdir().unwrap(), "n1".parse().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let host = "n1".parse().unwrap();
         let config = LogConfig {
             limit_mb: 1,
             ..LogConfig::default()
         };
-        let (logs, start) = (Logs::create(dir.path(), config).unwrap(), Instant::now());
+        let logs = Logs::create(dir.path(), config).unwrap();
+        let start = Instant::now();
         let log = logs.log_for_process(host, "a-b").unwrap();
         log.start_timestamped_copy(Box::new(move || start.elapsed())).unwrap();
         let output: String = (0..200_000).map(|n| format!("{n} 7 x\n")).collect();
@@ -469,7 +473,8 @@ mod tests {
             .write_all((output + "incomplete").as_bytes())
             .unwrap();
         drop(logs);
-        let (mut times, mut lines) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut lines = Vec::new();
         read_timed_lines(dir.path(), &[host], |_, process, time, text| {
             times.push(time);
             lines.push(format!("{process}: {text}"));

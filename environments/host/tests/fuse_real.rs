@@ -97,8 +97,10 @@ fn operate(root: &Path, seed: u64, step: u64) -> Result<(), ErrorKind> {
             rng.random_range(0..4)
         ))
     };
-    let (one, two) = (name(), name());
-    let (choice, length) = (rng.random_range(0..11), rng.random_range(1..200_000usize));
+    let one = name();
+    let two = name();
+    let choice = rng.random_range(0..11);
+    let length = rng.random_range(1..200_000usize);
     let offset = rng.random_range(0..100_000u64);
     let write = |path: &Path| OpenOptions::new().read(true).write(true).open(path);
     let result = match choice {

@@ -18,7 +18,8 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub fn start() -> Clock {
-        let (start, lines) = (real_now(), Arc::default());
+        let start = real_now();
+        let lines = Arc::default();
         Clock { start, lines }
     }
 
@@ -33,7 +34,8 @@ impl Clock {
     /// Returns the new line.
     pub fn change_line(&self, change: impl FnOnce(TimeLine) -> TimeLine) -> TimeLine {
         let mut lines = self.lines();
-        let (now, line) = (real_now(), change(line_at(&lines, i64::MAX)));
+        let now = real_now();
+        let line = change(line_at(&lines, i64::MAX));
         lines.push((now, line));
         line
     }
@@ -53,7 +55,9 @@ impl Clock {
 
     /// Returns a period of this clock that contains a past period of `CLOCK_MONOTONIC_RAW`.
     pub fn period_around(&self, from: Nanos, to: Nanos) -> (Nanos, Nanos) {
-        let (before, raw, after) = (real_now(), monotonic_raw_now(), real_now());
+        let before = real_now();
+        let raw = monotonic_raw_now();
+        let after = real_now();
         let [oldest, newest] = [from, to].map(|time| raw.0.saturating_sub(time.0).cast_signed());
         (
             self.time_at(before - oldest - oldest / DRIFT_DIVISOR),

@@ -68,7 +68,8 @@ impl Endpoint {
 
     /// Returns why this process cannot reach the endpoint, or `None` if it can.
     pub fn problem(&self) -> Option<String> {
-        let ((sender, resolved), Endpoint { host, port }) = (channel(), self.clone());
+        let (sender, resolved) = channel();
+        let Endpoint { host, port } = self.clone();
         // The resolver has no time limit of its own.
         let name = (host.clone(), port.unwrap_or(0));
         std::thread::Builder::new()

@@ -111,7 +111,9 @@ fn faster(shape: TrafficShape, speed: u32) -> TrafficShape {
 impl Governor {
     /// Starts the pacers. No process of the hosts may run yet.
     pub fn start(backend: Arc<dyn HostBackend>, clock: Clock, pacing: Pacing) -> std::io::Result<Governor> {
-        let (most, reports, delay) = (1, Vec::new(), Nanos::ZERO);
+        let most = 1;
+        let reports = Vec::new();
+        let delay = Nanos::ZERO;
         let today = Nanos::from(UNIX_EPOCH.elapsed().unwrap_or_default()) - clock.now();
         let uncounted = pacing.start.map_or(0, |start| (start - today).0.cast_signed());
         let mut governor = Governor {
@@ -162,7 +164,8 @@ impl Governor {
 
     fn give_up(&mut self, why: String) {
         let why = self.backend.logs().secrets_to_mask().mask(&why);
-        (self.obstacle, self.cruise) = (Some(why.clone()), 1);
+        self.obstacle = Some(why.clone());
+        self.cruise = 1;
         // The hosts that still answer must not stay fast.
         let _ = self.set_speed(1);
         self.report(None, None, Some(why));
@@ -170,7 +173,9 @@ impl Governor {
 
     /// Adds the scheduling delay at the current speed to the dial. Returns the real one.
     fn take_delay(&self) -> Nanos {
-        let (delay, speed, mut dial) = (self.meter.take_longest_delay(), self.speed(), lock(&self.dial));
+        let delay = self.meter.take_longest_delay();
+        let speed = self.speed();
+        let mut dial = lock(&self.dial);
         dial.delay = dial.delay.max(delay * u64::from(speed));
         delay
     }
@@ -272,7 +277,8 @@ impl Governor {
         };
         let (_, demand) = self.measure(&reports);
         self.lag = asked.elapsed().max(self.lag.mul_f64(MEMORY));
-        let (delay, most) = (self.take_delay().max(self.lag.into()), lock(&self.dial).most);
+        let delay = self.take_delay().max(self.lag.into());
+        let most = lock(&self.dial).most;
         // Hosts are also idle while the candidates wait for their servers. The runner allows no speed then.
         self.started
             .take_if(|start| start.has_ended(Instant::now(), demand > DEMAND, self.pacing.is_auto) && most > 1);

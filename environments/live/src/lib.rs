@@ -154,10 +154,14 @@ impl LiveWorld {
         let clock = Clock::start();
         let governor = pacing.map(|pacing| Governor::start(backend.clone(), clock.clone(), pacing));
         let governor = governor.transpose()?.map(|it| Arc::new(Mutex::new(it)));
-        let (mailbox, start_log) = (Arc::new(Mailbox::default()), Arc::<Mutex<StartLog>>::default());
+        let mailbox = Arc::new(Mailbox::default());
+        let start_log = Arc::<Mutex<StartLog>>::default();
         for process in &processes {
             let log = backend.logs().log_for_process(process.host, &process.name)?;
-            let (host, start_log, stamps, clock) = (process.host, start_log.clone(), clock.clone(), clock.clone());
+            let host = process.host;
+            let start_log = start_log.clone();
+            let stamps = clock.clone();
+            let clock = clock.clone();
             log.start_timestamped_copy(Box::new(move || stamps.now().into()))?;
             let mut report_matches = log_patterns::matcher(&log_patterns, host, clock.clone(), mailbox.clone());
             log.set_line_callback(move |line| {

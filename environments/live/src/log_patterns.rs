@@ -61,7 +61,8 @@ pub(crate) fn matcher(
         for (pattern, matches) in &mut patterns {
             if *matches < MAX_MATCHES && pattern.regex.is_match(line) {
                 *matches += 1;
-                let (when, line) = (pattern.condition.clone(), line.chars().take(MAX_CHARACTERS).collect());
+                let when = pattern.condition.clone();
+                let line = line.chars().take(MAX_CHARACTERS).collect();
                 mailbox.post_control_event(Item {
                     received_at,
                     sender: None,

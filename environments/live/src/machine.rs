@@ -79,13 +79,12 @@ impl SharedWorldState {
         let running = self.running.lock().expect("the mutex is not poisoned");
         let mut helpers = running.iter().filter(|(key, _)| !self.tested_processes.contains(key));
         let ((_, process), helper) = helpers.find(|(key, _)| key.0 == host)?;
-        let (log, from) = (
-            self.backend.logs().log_for_process(host, process).ok()?,
-            helper.log_from,
-        );
+        let log = self.backend.logs().log_for_process(host, process).ok()?;
+        let from = helper.log_from;
         drop(running);
         // The helper does not report when its copy is complete, so this loop waits until the log stops growing.
-        let (deadline, mut length) = (Instant::now() + LAST_WORDS, None);
+        let deadline = Instant::now() + LAST_WORDS;
+        let mut length = None;
         while Instant::now() < deadline && length.replace(log.total_bytes_logged()) != length {
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -288,7 +287,8 @@ impl Machine {
 
     /// Starts the processes of all given hosts. If one host fails to start, the other hosts are still started.
     fn start_each(&mut self, names: &[Name]) -> Result<Vec<Proof>, String> {
-        let (mut proofs, mut failed) = (Vec::new(), Vec::new());
+        let mut proofs = Vec::new();
+        let mut failed = Vec::new();
         for name in names {
             match self.start(*name) {
                 Ok(more) => proofs.extend(more),
@@ -385,7 +385,8 @@ impl Machine {
                 invalid_lines: host.garbage.clone(),
                 secrets: self.shared.backend.logs().secrets_to_mask().clone(),
             };
-            let (clock, mailbox) = (self.shared.clock.clone(), self.shared.mailbox.clone());
+            let clock = self.shared.clock.clone();
+            let mailbox = self.shared.mailbox.clone();
             let reading = read_stdout(stdout, id, clock, mailbox, drained);
             let writer = StdinWriter::open(stdin, name);
             let writer = reading

@@ -111,10 +111,8 @@ pub fn serve_preflight_requests() -> io::Result<()> {
             }
             Request::Connect(targets) => {
                 let errors = map_concurrently(&targets, |(host, address)| {
-                    let (error, port) = (
-                        TcpStream::connect_timeout(address, CONNECT_TIMEOUT).err()?,
-                        address.port(),
-                    );
+                    let error = TcpStream::connect_timeout(address, CONNECT_TIMEOUT).err()?;
+                    let port = address.port();
                     Some(format!(
                         "cannot reach {host}:{port} ({address}, {error}): check the firewalls and --network"
                     ))

@@ -30,7 +30,8 @@ impl Start {
         if is_busy {
             self.last_busy = now;
         }
-        let (age, idle) = (now - self.began, MAX_IDLE.min((self.last_busy - self.began) / 8));
+        let age = now - self.began;
+        let idle = MAX_IDLE.min((self.last_busy - self.began) / 8);
         age > if is_auto { AUTO_PATIENCE } else { PATIENCE } || (age > SHORTEST && now > self.last_busy + idle)
     }
 }

@@ -37,7 +37,8 @@ mod tests {
 
     #[test]
     fn a_repeated_error_and_the_line_of_an_obstacle_are_no_news() {
-        let (mut log, host) = (StartLog::default(), "s1".parse().unwrap());
+        let mut log = StartLog::default();
+        let host = "s1".parse().unwrap();
         let obstacle = format!("{START_OBSTACLE_LINE}no port");
         let lines = [
             "12:00 loading",

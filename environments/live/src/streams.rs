@@ -52,11 +52,13 @@ pub(super) fn read_stdout(
             ..Lines::new(stream)
         };
         let parse = |line: &[u8]| CandidateLine::parse_masked(line, &id.secrets).map_err(|error| error.to_string());
-        let (mut second, mut said) = (clock.now(), 0);
+        let mut second = clock.now();
+        let mut said = 0;
         while let Some(line) = lines.next_line() {
             let at = clock.now();
             if at >= second + Nanos::secs(1) {
-                (second, said) = (at, 0);
+                second = at;
+                said = 0;
             }
             said += 1;
             let what = match line.and_then(parse) {

@@ -34,13 +34,15 @@ pub struct Taps {
 
 impl Taps {
     pub(crate) fn start(&self, backend: &dyn HostBackend, clock: &Clock, mailbox: &Arc<Mailbox>) -> Result<()> {
-        let (first_uses, has_steps) = (FirstUses::default(), self.has_steps);
+        let first_uses = FirstUses::default();
+        let has_steps = self.has_steps;
         let mut patterns = self.patterns.clone();
         patterns.extend(self.begins.as_deref().map(Patterns::of_begins));
         let has_writes = !patterns.is_empty() || !has_steps;
         patterns.extend((!has_writes).then(|| Patterns::NO_WRITES.to_string()));
         let start = |&host: &Name| {
-            let (places, mailbox) = (&backend.cluster_layout().host_locations, mailbox.clone());
+            let places = &backend.cluster_layout().host_locations;
+            let mailbox = mailbox.clone();
             let translator = Translator {
                 names: places.iter().map(|(name, place)| (place.ip, *name)).collect(),
                 secrets: backend.logs().secrets_to_mask().clone(),
@@ -129,7 +131,8 @@ impl Translator {
         // The bounds of a time widen with its age, which would put a held request before the one that it follows.
         let middle = |(from, to): (Nanos, Nanos)| Nanos(from.0.midpoint(to.0));
         [step.sent, step.ended] = [step.sent, step.ended].map(|time| middle(self.clock.period_around(time, time)));
-        (step.step, step.to) = (self.secrets.mask(&step.step), self.names.get(&to.ip()).copied());
+        step.step = self.secrets.mask(&step.step);
+        step.to = self.names.get(&to.ip()).copied();
         step
     }
 

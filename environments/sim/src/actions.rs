@@ -284,7 +284,8 @@ fn merge_results(
     verb: &str,
     results: impl ExactSizeIterator<Item = (String, Result<String, String>)>,
 ) -> Result<Vec<Proof>, String> {
-    let (mut proofs, mut failures) = (Vec::with_capacity(results.len()), Vec::new());
+    let mut proofs = Vec::with_capacity(results.len());
+    let mut failures = Vec::new();
     for (place, result) in results {
         match result {
             Ok(saw) => proofs.push(Proof {

@@ -82,7 +82,8 @@ impl HostClocks {
 
     fn verify_clock(&self, clock: ClockKind, expected: Skew, now: Nanos) -> Result<String, String> {
         let at = |now| self.difference(clock, now);
-        let (first, drift) = (at(now), at(now + Nanos::secs(1)) - at(now));
+        let first = at(now);
+        let drift = at(now + Nanos::secs(1)) - at(now);
         if !affects(expected, clock) || expected.is_none() {
             return match (first, drift) {
                 (0, 0) => Ok("true".to_string()),

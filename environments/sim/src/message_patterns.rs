@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn each_order_of_three_kinds_is_recorded_once() {
-        let (mut patterns, mut pattern) = (MessagePatterns::new(|bytes| bytes[0]), 0);
+        let mut patterns = MessagePatterns::new(|bytes| bytes[0]);
+        let mut pattern = 0;
         for (kind, time) in [1, 2, 2, 1, 2, 1, 3].into_iter().zip(0..) {
             patterns.add(&mut pattern, &[kind], Nanos(time));
         }

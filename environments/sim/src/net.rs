@@ -169,7 +169,8 @@ impl Net {
     pub(crate) fn set_shape(&mut self, link: Link, shape: TrafficShape) {
         let is_shaped = shape != TrafficShape::default() && !self.ignores_shapes;
         let state = self.links.find(link);
-        (state.shape, state.is_shaped) = (shape, is_shaped);
+        state.shape = shape;
+        state.is_shaped = is_shaped;
         state.idle_at = Nanos::ZERO;
     }
 }
@@ -276,7 +277,10 @@ mod tests {
     /// milliseconds.
     fn measure(shape: TrafficShape) -> (u32, u32, u32, f64) {
         let mut net = shaped_net(shape);
-        let (mut lost, mut duplicated, mut corrupt, mut sum) = (0, 0, 0, 0.0);
+        let mut lost = 0;
+        let mut duplicated = 0;
+        let mut corrupt = 0;
+        let mut sum = 0.0;
         for _ in 0..1000 {
             match net.datagram((0, 1), 100, Nanos::ZERO) {
                 PacketOutcome::Delivered(first, second) => {
@@ -362,7 +366,8 @@ mod tests {
 
     #[test]
     fn probes_do_not_change_packets() {
-        let [mut a, mut b] = [new_net(), new_net()];
+        let mut a = new_net();
+        let mut b = new_net();
         a.probe(link(), MS);
         assert_eq!(a.datagram((0, 1), 1, MS), b.datagram((0, 1), 1, MS));
     }

@@ -74,8 +74,8 @@ impl SimWorld {
         // A power cut may have killed the process.
         if let Some(process) = host.process.as_mut().filter(|process| timer_at < process.timer_at) {
             process.timer_at = timer_at;
-            let (host, incarnation) = (id, host.incarnation);
-            self.schedule(timer_at, ScheduledEvent::Timer { host, incarnation });
+            let incarnation = host.incarnation;
+            self.schedule(timer_at, ScheduledEvent::Timer { host: id, incarnation });
         }
     }
 

@@ -109,7 +109,8 @@ impl<T> Queue<T> {
     /// Removes and returns the earliest item, if the item is due at or before the given time.
     #[inline(always)]
     pub(crate) fn pop(&mut self, until: Nanos) -> Option<(Nanos, T)> {
-        let (listed, other) = (self.list.last().copied().unwrap_or(Key::MAX), self.first_of_heap());
+        let listed = self.list.last().copied().unwrap_or(Key::MAX);
+        let other = self.first_of_heap();
         let key = Some(listed.min(other)).filter(|key| *key < Key::MAX && time_of(*key) <= until)?;
         if listed < other {
             self.list.pop();
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn a_large_queue_keeps_the_order() {
-        let (mut queue, mut expected) = (Queue::new(), std::collections::BTreeSet::new());
+        let mut queue = Queue::new();
+        let mut expected = std::collections::BTreeSet::new();
         for item in 0..20_000 {
             let at = Nanos(item * 7919 % 1000 * 512);
             queue.push(at, item);

@@ -149,7 +149,8 @@ fn rate(net: &mut Net, link: Link, shape: &TrafficShape, now: Nanos) -> Result<S
     } else {
         Nanos::ZERO
     };
-    let (mut sent, mut last) = (0_u64, Nanos::ZERO);
+    let mut sent = 0_u64;
+    let mut last = Nanos::ZERO;
     for fate in net.burst(link, bytes as usize, RATE_PROBES, now) {
         let PacketOutcome::Delivered(Arrival { at, .. }, _) = fate else {
             continue;

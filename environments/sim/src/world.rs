@@ -157,7 +157,9 @@ impl SimWorld {
 
     #[cold]
     fn trace_datagram(&mut self, link: LinkId, bytes: &[u8], fate: PacketOutcome) {
-        let (from, to, sent) = (self.hosts.entry(link.0).0, self.hosts.entry(link.1).0, self.now);
+        let from = self.hosts.entry(link.0).0;
+        let to = self.hosts.entry(link.1).0;
+        let sent = self.now;
         let has_room = |trace: &&mut Trace| trace.window.contains(&sent) && trace.messages.len() < trace.max_messages;
         let Some(trace) = self.trace.as_mut().filter(has_room) else {
             return;
@@ -228,7 +230,8 @@ impl SimWorld {
         assert!(host.process.is_none(), "{name} is already running");
         host.incarnation += 1;
         let incarnation = host.incarnation;
-        let (role, generation) = (host.role, host.generation);
+        let role = host.role;
+        let generation = host.generation;
         let started = WorldEvent::Started {
             host: name,
             incarnation,
@@ -259,7 +262,8 @@ impl SimWorld {
         if self.net.drops((src, dst)) {
             return self.trace.iter_mut().for_each(|trace| trace.lose((src, dst), self.now));
         }
-        let (from, (_, host)) = (self.hosts.entry(src).0, self.hosts.entry(dst));
+        let from = self.hosts.entry(src).0;
+        let (_, host) = self.hosts.entry(dst);
         let input = match packet {
             Packet::Peer(bytes) => {
                 if let Some(trace) = self.trace.as_mut().filter(|_| host.process.is_none()) {
@@ -281,7 +285,8 @@ impl SimWorld {
     }
 
     fn fire_timer(&mut self, id: HostId, incarnation: u32) {
-        let (now, (_, host)) = (self.now, self.hosts.entry(id));
+        let now = self.now;
+        let (_, host) = self.hosts.entry(id);
         if host.incarnation != incarnation {
             return;
         }
@@ -400,8 +405,14 @@ impl World for SimWorld {
             Some(to) if to.role != HostRole::Storage => {
                 to.last_request_at = to.last_request_at.max(at);
                 let at = to.last_request_at;
-                let (host, request) = (self.hosts.index_of(&host), Request { id, op });
-                self.schedule(at, ScheduledEvent::Request { host, request });
+                let host = self.hosts.index_of(&host);
+                self.schedule(
+                    at,
+                    ScheduledEvent::Request {
+                        host,
+                        request: Request { id, op },
+                    },
+                );
             }
             _ => {
                 let outcome = Outcome::Fail(format!("{host} answers no operations"));

@@ -47,7 +47,9 @@ impl SimWorld {
     /// Starts the next disk write of a process after `delay`.
     pub(crate) fn start_write(&mut self, name: Name, delay: Nanos) {
         let host = &self.hosts[&name];
-        let (now, incarnation, disk) = (self.now, host.incarnation, host.disk);
+        let now = self.now;
+        let incarnation = host.incarnation;
+        let disk = host.disk;
         let start = disk::start_write(&disk, &mut self.disk_rng);
         self.host(name).disk_fault_has_effect |= disk.disk_full || disk.sync_delay > Nanos::ZERO;
         let process = self.running(name).expect("only a running process writes");

@@ -77,7 +77,9 @@ impl CiFiles {
 /// Prints the anomalies that a baseline has matched to standard error.
 pub fn print_known_anomalies(ignored: &[KnownAnomaly]) {
     for known in ignored {
-        let (checker, severity, system) = (&known.checker, severity_name(known.severity), &known.system);
+        let checker = &known.checker;
+        let severity = severity_name(known.severity);
+        let system = &known.system;
         let line = format!("known from the baseline: {checker} {severity} of {system}");
         let _ = writeln!(std::io::stderr(), "{}", truncate_text(&line, 200));
     }

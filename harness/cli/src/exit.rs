@@ -56,7 +56,8 @@ impl FailOnArgs {
 
 /// Prints an error to standard error and returns the exit code.
 pub fn print_error(failure: &Failure) -> ExitCode {
-    let (style, message) = (anstyle::AnsiColor::Red.on_default().bold(), failure.message());
+    let style = anstyle::AnsiColor::Red.on_default().bold();
+    let message = failure.message();
     let mut text = format!("{style}error:{style:#} {}\n", escape_lines(message));
     for (_, remedy) in LIMIT_REMEDIES.iter().filter(|(error, _)| message.contains(error)) {
         text += &format!("  {remedy}\n");

@@ -30,10 +30,10 @@ pub fn follow_run(path: &Path, memory: u64) -> Result<(History, Vec<Verdict>), F
         }
         events.push(event);
     }
-    let (header, torn) = (reader.header, reader.partial_line_bytes);
+    let torn = reader.partial_line_bytes;
     Ok((
         History {
-            header,
+            header: reader.header,
             events,
             partial_line_bytes: torn,
         },

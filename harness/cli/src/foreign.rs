@@ -60,7 +60,10 @@ pub fn check_with_model(args: &CheckArgs, kind: ModelKind) -> Result<ExitCode, F
     if args.html.is_some() && args.paths.len() > 1 {
         return Err(Failure::usage_error("--html draws one history: name only one file"));
     }
-    let (mut results, mut files, mut has_error, mut printed) = (Vec::new(), Vec::new(), false, Ok(()));
+    let mut results = Vec::new();
+    let mut files = Vec::new();
+    let mut has_error = false;
+    let mut printed = Ok(());
     let check = |n: usize| {
         let path = &args.paths[n];
         let checked = check_file(args, kind, path)?;
@@ -127,7 +130,8 @@ fn in_parallel<T: Send>(
     } else {
         0
     };
-    let (next, mut consumed) = (AtomicUsize::new(0), 0);
+    let next = AtomicUsize::new(0);
+    let mut consumed = 0;
     std::thread::scope(|scope| {
         let (sender, receiver) = std::sync::mpsc::channel();
         for sender in vec![sender; threads] {
@@ -377,7 +381,8 @@ fn explanation_text(checked: &Checked, partition: usize, explanation: &Explanati
 
 /// Describes an operation, with the line numbers of its invocation and its completion in the file.
 fn describe(checked: &Checked, partition: usize, call: u32) -> String {
-    let (history, unit) = (&checked.history, checked.unit.name());
+    let history = &checked.history;
+    let unit = checked.unit.name();
     let (source, operation) = history.describe_call(partition, call);
     let completion = match source.completion_line {
         0 => "pending".to_string(),

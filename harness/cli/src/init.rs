@@ -36,12 +36,16 @@ enum News {
 
 /// Says each step, and after each `silence` what still happens.
 fn narrate(news: &Receiver<News>, silence: Duration, mut say: impl FnMut(&str), mut show: impl FnMut(Question)) {
-    let (mut current, mut began, mut said) = ("reading the plan".to_string(), Instant::now(), Instant::now());
+    let mut current = "reading the plan".to_string();
+    let mut began = Instant::now();
+    let mut said = Instant::now();
     loop {
         match news.recv_timeout(silence.saturating_sub(said.elapsed())) {
             Ok(News::Step(step)) => {
                 say(&step);
-                (current, began, said) = (step, Instant::now(), Instant::now());
+                current = step;
+                began = Instant::now();
+                said = Instant::now();
             }
             Ok(News::Wait(what)) => current = format!("waiting for {what}"),
             Ok(News::Choices(question)) => show(question),
@@ -142,10 +146,8 @@ fn has_hints(args: &InitArgs) -> bool {
 
 /// Returns the absolute path of the plan, if `init` may write it.
 fn output_file(args: &InitArgs, stored: Option<&Answers>) -> Result<PathBuf, Failure> {
-    let (name, file) = (
-        args.output.display(),
-        std::path::absolute(&args.output).unwrap_or_default(),
-    );
+    let name = args.output.display();
+    let file = std::path::absolute(&args.output).unwrap_or_default();
     let is_unedited = |it: &Answers| std::fs::read_to_string(&file).is_ok_and(|text| it.has_plan(&text));
     Err(Failure::usage_error(match stored {
         _ if file.exists() && !args.force && !stored.is_some_and(is_unedited) => {
@@ -181,7 +183,8 @@ fn discover(
         1 if !cancellation.was_interrupted() => cancellation.stop_runs_gracefully(),
         _ => std::process::exit(i32::from(exit::INTERRUPTED)),
     })?;
-    let (asks, mut is_answered) = (can_ask(args), has_hints(args));
+    let asks = can_ask(args);
+    let mut is_answered = has_hints(args);
     let narrator = std::thread::spawn(move || {
         let mut shown = Vec::new();
         narrate(&received, SILENCE, say, |question| {
@@ -244,7 +247,9 @@ fn report(args: &InitArgs, question: &Question, answer: &Answer, more: &str) -> 
         }));
     }
     let verdict = String::from_iter(answer.verdict.iter().map(|it| {
-        let (seconds, validity, summary) = (it.seconds, serde_json::json!(it.validity), escape_lines(&it.summary));
+        let seconds = it.seconds;
+        let validity = serde_json::json!(it.validity);
+        let summary = escape_lines(&it.summary);
         let validity = validity.as_str().unwrap_or_default();
         format!("The verdict of this plan for the {seconds} s before the first fault is {validity}: {summary}\n")
     }));
@@ -262,7 +267,8 @@ fn report(args: &InitArgs, question: &Question, answer: &Answer, more: &str) -> 
 
 /// Returns a line about a further service.
 fn write_further_plan(args: &InitArgs, other: &Discovery, draft: &Plan) -> Result<String, Failure> {
-    let (service, file) = (escape_lines(&other.service), file_of(other, &args.output));
+    let service = escape_lines(&other.service);
+    let file = file_of(other, &args.output);
     let state = match &other.logs {
         Some(logs) => format!("showed no election. Its logs are in {}", logs.display()),
         None if file.exists() && !args.force => format!("has an election too, but {} exists", file.display()),
@@ -397,7 +403,8 @@ mod tests {
 
     #[test]
     fn a_silence_is_filled_with_the_newest_wait() {
-        let ((news, received), mut lines) = (mpsc::channel(), Vec::new());
+        let (news, received) = mpsc::channel();
+        let mut lines = Vec::new();
         news.send(News::Step("starting".into())).unwrap();
         news.send(News::Wait("the jobs".into())).unwrap();
         narrate(

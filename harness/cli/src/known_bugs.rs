@@ -27,7 +27,8 @@ pub fn corpus(args: &CorpusArgs) -> Result<ExitCode, Failure> {
         Some(CorpusCommand::List { only }) => list(&members(&corpus, *only), args.json)?,
         Some(CorpusCommand::Show { entry, plan }) => show(find(&corpus, entry)?, *plan, args.json)?,
         Some(CorpusCommand::Run { trial, runs }) => {
-            let (runs, jobs) = (*runs, trial.jobs);
+            let runs = *runs;
+            let jobs = trial.jobs;
             return reproduce(
                 &select(&corpus, trial)?,
                 trial,
@@ -36,8 +37,11 @@ pub fn corpus(args: &CorpusArgs) -> Result<ExitCode, Failure> {
             );
         }
         Some(CorpusCommand::Search { trial, time, seed }) => {
-            let (time, jobs, seed) = (*time, trial.jobs, *seed);
-            let options = BlindSearchOptions { time, jobs, seed };
+            let options = BlindSearchOptions {
+                time: *time,
+                jobs: trial.jobs,
+                seed: *seed,
+            };
             return search(&select(&corpus, trial)?, trial, &options, args.json);
         }
     }
@@ -107,7 +111,8 @@ fn test_each<T>(
 ) -> Result<(Vec<T>, bool), Failure> {
     with_status_line(&trial.store, is_quiet, |harness| {
         entries.iter().try_for_each(|entry| harness.validate_entry(entry))?;
-        let (line, mut results) = (StatusLine::new(is_quiet), Vec::new());
+        let line = StatusLine::new(is_quiet);
+        let mut results = Vec::new();
         for (number, entry) in (1..).zip(entries) {
             line.print_permanent_line(&format!("entry {number} of {}: {}", entries.len(), entry.name));
             let result = match test(harness, entry) {
@@ -156,10 +161,8 @@ fn search(
     }
     let test = |harness: &Harness, entry: &Entry| harness.search_blind(entry, options, &install_missing);
     let (results, interrupted) = test_each(entries, trial, as_json, test, text::summarize_search)?;
-    let (all, set_aside) = (
-        Total::of(results.iter()),
-        Total::of(results.iter().filter(|it| it.set_aside)),
-    );
+    let all = Total::of(results.iter());
+    let set_aside = Total::of(results.iter().filter(|it| it.set_aside));
     match as_json {
         true => print_json(&json!({
             "entries": results, "total": all, "set_aside": set_aside, "interrupted": interrupted

@@ -210,10 +210,8 @@ fn named_plans() -> Result<Vec<[String; 4]>, Failure> {
 
 /// Returns the runs that the filters accept, with the newest one last.
 fn selected_runs(args: &ListArgs) -> Result<Vec<Arc<RunSummary>>, Failure> {
-    let (runs, filter) = (
-        RunIndex::new(&args.store).runs().map_err(Failure::harness_error)?,
-        args.filter.to_filter(),
-    );
+    let runs = RunIndex::new(&args.store).runs().map_err(Failure::harness_error)?;
+    let filter = args.filter.to_filter();
     Ok(runs.into_iter().rev().filter(|run| filter.accepts(run)).collect())
 }
 

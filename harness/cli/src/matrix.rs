@@ -109,7 +109,8 @@ fn print_result(outcome: &MatrixOutcome, as_json: bool) -> Result<(), Failure> {
             "exit": outcome.exit_code, "sentence": sentence, "matrix": dir, "cells": matrix.cells, "coverage": coverage,
         }));
     }
-    let (table, path) = (format_terminal_table(matrix, terminal_width()), dir.display());
+    let table = format_terminal_table(matrix, terminal_width());
+    let path = dir.display();
     let mut text = coverage_table(coverage) + &format!("\n{table}\n{sentence}.\nreport: {path}/index.html\n");
     if matrix.count_runs_with(MatrixRunResult::NotRun) > 0 {
         text += &format!(

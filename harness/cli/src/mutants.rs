@@ -40,10 +40,8 @@ fn run_counts(sample: &MutantSearchResults, budget: u64) -> Vec<u64> {
 }
 
 fn format_sample(sample: &MutantSearchResults) -> String {
-    let (missed, all) = (
-        sample.runs.iter().filter(|runs| runs.is_none()).count(),
-        sample.runs.len(),
-    );
+    let missed = sample.runs.iter().filter(|runs| runs.is_none()).count();
+    let all = sample.runs.len();
     match median(&run_counts(sample, sample.budget)) {
         _ if missed == all => "missed".to_string(),
         _ if 2 * missed >= all => format!("over {} ({missed} of {all} missed)", sample.budget),
@@ -67,7 +65,9 @@ pub fn test_mutants(args: &MutantsArgs) -> Result<ExitCode, Failure> {
         .transpose()?;
     let harness = Harness::of_the_binary(".");
     let runs = interrupts::cancel_runs_on_interrupt(&harness)?;
-    let (mut progress, mut rows, mut entries) = (StatusLine::new(args.json), Vec::new(), Vec::new());
+    let mut progress = StatusLine::new(args.json);
+    let mut rows = Vec::new();
+    let mut entries = Vec::new();
     for (n, (system, mutant)) in selected.iter().enumerate() {
         progress.update(|| format!("mutant {} of {}: {}", n + 1, selected.len(), names[n]));
         let measure = |strategy| measure(system, mutant, strategy, args, &harness);
@@ -91,7 +91,8 @@ pub fn test_mutants(args: &MutantsArgs) -> Result<ExitCode, Failure> {
             let budget = random.budget.min(search.budget);
             mann_whitney(&run_counts(&search, budget), &run_counts(random, budget))
         });
-        let (mutant, checker) = (mutant.name, mutant.checker);
+        let checker = mutant.checker;
+        let mutant = mutant.name;
         rows.push(Row {
             system,
             mutant,
@@ -117,10 +118,8 @@ pub fn test_mutants(args: &MutantsArgs) -> Result<ExitCode, Failure> {
 
 /// Returns `true` if the search has caught all mutants.
 fn print_result(rows: &[Row], args: &MutantsArgs) -> Result<bool, Failure> {
-    let (caught, all) = (
-        rows.iter().filter(|row| !row.search.runs.contains(&None)).count(),
-        rows.len(),
-    );
+    let caught = rows.iter().filter(|row| !row.search.runs.contains(&None)).count();
+    let all = rows.len();
     let conclusion = format!("search caught {caught} of {all} mutants within {} runs each", args.runs);
     match args.json {
         true => print_json(&rows)?,

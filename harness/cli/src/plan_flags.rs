@@ -59,7 +59,8 @@ fn note_missing_faults(plan: &Plan, args: &RunArgs) {
 /// Returns the name of a plan file, or of its folder if the name is a general one. The plans of the store have none.
 fn title_of(file: &Path, store: &Path) -> Option<String> {
     let file = file.canonicalize().ok().filter(|file| file.is_file())?;
-    let (stem, folder) = (file.file_stem()?.to_str()?, file.parent()?);
+    let stem = file.file_stem()?.to_str()?;
+    let folder = file.parent()?;
     if store.canonicalize().is_ok_and(|store| folder.starts_with(store)) || find_history_file(folder).is_ok() {
         return None;
     }

@@ -59,7 +59,8 @@ pub fn install_missing(plan: &Plan) -> Result<(), Failure> {
 
 fn install<'a>(paths: impl Iterator<Item = &'a Path>) -> Result<(), FetchError> {
     let report = |line: &str| drop(writeln!(std::io::stderr(), "{}", escape_lines(line)));
-    let (installer, mut catalog) = (Installer::new(&report), Catalog::embedded());
+    let installer = Installer::new(&report);
+    let mut catalog = Catalog::embedded();
     for folder in user_clients::folders() {
         catalog.add_client(&folder)?;
     }

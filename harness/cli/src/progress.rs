@@ -180,7 +180,8 @@ impl RunProgress {
     }
 
     fn line(&self, now: Nanos) -> String {
-        let (phase, leaders) = (self.phase_name(), self.leaders());
+        let phase = self.phase_name();
+        let leaders = self.leaders();
         let faults: Vec<_> = self.open_faults.values().map(String::as_str).collect();
         let line = format!(
             "{phase} {time:.1}/{time_limit:.0}s  {leaders}  elections {elections}  faults {faults}  {rate:.0} \

@@ -37,7 +37,8 @@ pub fn write_report(args: &ReportArgs) -> Result<ExitCode, Failure> {
 }
 
 fn page(args: &ReportArgs) -> Result<String, Failure> {
-    let (harness, memory) = (Harness::of_the_binary("."), u64::from(args.memory) << 20);
+    let harness = Harness::of_the_binary(".");
+    let memory = u64::from(args.memory) << 20;
     let run = harness.judge(run_store::read_history_with_limit(&args.path, memory)?, &args.path);
     match args.messages {
         Some(window) => harness.messages_report(&run, window, memory),

@@ -75,7 +75,8 @@ fn progress_printer(style: ProgressStyle, prints_folder: bool) -> impl Fn(Progre
             (Progress::RunStarted { plan, seed, dir }, _) => {
                 *line = Some(RunProgress::new(plan, style));
                 let system = plan.title();
-                let (environment, dir) = (plan.environment, dir.display());
+                let environment = plan.environment;
+                let dir = dir.display();
                 // If standard output is broken, the output of the result reports it.
                 let _ = prints_folder.then(|| print(&format!("{system} in {environment}, seed {seed}: {dir}\n")));
             }

@@ -60,7 +60,8 @@ pub fn diff(args: &DiffArgs) -> Result<ExitCode, Failure> {
         (None, None) => diff_runs(args)?,
         (Some((a, _)), Some((b, _))) if args.json => print_json(&compare(&a, &b))?,
         (Some((a, _)), Some((b, _))) => {
-            let (first, second) = (args.a.display(), args.b.display());
+            let first = args.a.display();
+            let second = args.b.display();
             print(&format!("A: {first}\nB: {second}\n{}", format_comparison(&a, &b)))?;
         }
         (a, _) => {
@@ -101,7 +102,8 @@ pub fn prune(args: &PruneArgs) -> Result<ExitCode, Failure> {
     }
     let age = args.older_than.map_or(Duration::ZERO, Duration::from);
     let limit = run_store::format_timestamp(SystemTime::now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH));
-    let (mut folders, mut newer) = (Vec::new(), BTreeMap::new());
+    let mut folders = Vec::new();
+    let mut newer = BTreeMap::new();
     for (folder, runs) in units
         .iter()
         .rev()

@@ -23,7 +23,8 @@ pub fn sweep(flags: &RunArgs, args: &SweepArgs) -> Result<ExitCode, Failure> {
              --time-limit",
         ));
     }
-    let (written, is_quiet) = (plan_flags::written_plan(flags)?, flags.json);
+    let written = plan_flags::written_plan(flags)?;
+    let is_quiet = flags.json;
     let options = SweepOptions {
         only_lists: args.list,
         crash: match args.crash {
@@ -71,7 +72,8 @@ fn show(line: &StatusLine, progress: Progress<'_>) {
             runs,
             elapsed,
         } => {
-            let (seconds, runs) = (elapsed.as_secs(), plural(runs, "run", "runs"));
+            let seconds = elapsed.as_secs();
+            let runs = plural(runs, "run", "runs");
             line.show(&format!("{seconds} s: {covered} of {points} points, {runs}"));
         }
         Progress::FoundAtPoint(found, point) => {
@@ -159,7 +161,8 @@ fn format_finding(outcome: &SweepOutcome, finding: &SweepFinding) -> String {
 }
 
 fn conclusion(outcome: &SweepOutcome, only_lists: bool) -> String {
-    let (system, all) = (&outcome.system, plural(outcome.points.len() as u64, "point", "points"));
+    let system = &outcome.system;
+    let all = plural(outcome.points.len() as u64, "point", "points");
     let end = if outcome.interrupted { "; interrupted\n" } else { "\n" };
     if let Some(problem) = &outcome.problem {
         return format!("{system}: no points, because {problem}{end}");

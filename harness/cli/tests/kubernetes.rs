@@ -35,10 +35,8 @@ impl Cluster {
             runner: format!("splitbrain-test-shard-{}", std::process::id()),
         };
         std::fs::copy(common::PROGRAM, cluster.path("splitbrain")).unwrap();
-        let (file, base) = (
-            format!("{ENVIRONMENTS}/docker/runner.Dockerfile"),
-            format!("BASE={IMAGE}"),
-        );
+        let file = format!("{ENVIRONMENTS}/docker/runner.Dockerfile");
+        let base = format!("BASE={IMAGE}");
         sh(
             "docker",
             &[
@@ -103,7 +101,8 @@ impl Cluster {
 
     /// Gives `command` a wrapper around `kubectl`. `arms` are the arms of a shell `case` over the arguments.
     fn wrap_kubectl(&self, command: &mut Command, bench: &Bench, arms: &str) {
-        let (dir, kubectl) = (bench.dir.path().display(), self.path("bin/kubectl"));
+        let dir = bench.dir.path().display();
+        let kubectl = self.path("bin/kubectl");
         let wrapper = format!("#!/bin/sh\ncase \"$*\" in {arms}; esac\nexec {kubectl} \"$@\"\n");
         std::fs::write(format!("{dir}/wrapper"), wrapper).unwrap();
         sh("install", &[&format!("{dir}/wrapper"), &format!("{dir}/kubectl")]);
@@ -204,7 +203,8 @@ fn prove_faults(cluster: &Cluster, systems: &[&str]) {
         { at = '28s', lasting = '1s', fault = 'clock', target = 'leader', clock = { offset = '1h' } },
     ]";
     for &system in systems {
-        let (bench, head) = (Bench::new(), "environment = 'local'\ntime-limit = '32s'");
+        let bench = Bench::new();
+        let head = "environment = 'local'\ntime-limit = '32s'";
         std::fs::write(
             bench.dir.path().join("plan.toml"),
             format!("system = '{system}'\n{head}\n{script}"),
@@ -322,7 +322,8 @@ fn an_api_failure_during_the_start_has_exit_code_4(cluster: &Cluster) {
 
 /// A disconnected kubelet does not notice a deletion. The test simulates this case by blocking `kubectl delete`.
 fn containers_without_an_agent_exit(cluster: &Cluster) {
-    let (bench, blocked) = (Bench::new(), cluster.path("blocked"));
+    let bench = Bench::new();
+    let blocked = cluster.path("blocked");
     // The upload fails, because it precedes the first deletion.
     let arms = format!(
         "*'attach --stdin'*) [ -e {blocked} ] || exit 1;; \
@@ -336,7 +337,8 @@ fn containers_without_an_agent_exit(cluster: &Cluster) {
 }
 
 fn an_indexed_job_gives_the_same_histories(cluster: &Cluster) {
-    let (bench, results) = (Bench::new(), cluster.path("results"));
+    let bench = Bench::new();
+    let results = cluster.path("results");
     sh("install", &["--directory", "--owner=65534", &results]);
     let manifest = std::fs::read_to_string(format!("{ENVIRONMENTS}/kubernetes/matrix-job.yaml")).unwrap();
     let manifest = manifest
@@ -421,7 +423,8 @@ fn a_workload_is_attached_and_given_back(cluster: &Cluster) {
     let uids = || ["app-0", "app-1"].map(|pod| field(pod, ".metadata.uid"));
     let first_pods = uids();
     // The first two connections to the log of the third replica break within a line.
-    let (dir, kubectl) = (bench.dir.path().display(), cluster.path("bin/kubectl"));
+    let dir = bench.dir.path().display();
+    let kubectl = cluster.path("bin/kubectl");
     let arms = format!(
         "*'app-2 --follow'*) if mkdir {dir}/cut-1 || mkdir {dir}/cut-2; then \
          {kubectl} \"$@\" | dd bs=1 count=1201; exit; fi"
@@ -528,7 +531,8 @@ fn the_second_replica_of_an_operator_takes_over(cluster: &Cluster) {
     };
     let page = "url = 'https://127.0.0.1:10257/metrics', leader.metric = 'leader_election_master_status'";
     for (fault, signal) in [("partition", page), ("pause", "lease = 'kube-system/operator'")] {
-        let (bench, before) = (Bench::new(), restarts());
+        let bench = Bench::new();
+        let before = restarts();
         let plan = format!(
             "time-limit = '5m'
              script = [{{ at = '0s', lasting = '5m', fault = '{fault}', target = 'leader' }}]

@@ -80,7 +80,8 @@ impl Pauses {
 
     /// Returns the parts of the time from `from` to `to` in which `host` was not paused.
     pub fn running_intervals(&self, host: Name, from: Position, to: Position) -> Vec<(Position, Position)> {
-        let (mut running, mut start) = (Vec::new(), Some(from));
+        let mut running = Vec::new();
+        let mut start = Some(from);
         for (paused, resumed) in self.since(host, from).iter().take_while(|(paused, _)| *paused < to) {
             running.extend(start.map(|start| (start, *paused)));
             start = *resumed;
@@ -158,7 +159,8 @@ pub fn available_intervals(
 /// successor of a leader that a fault has removed is no echo, however long that leader goes on.
 fn echoes(reigns: &[ReignInterval], is_hit: impl Fn(&ReignInterval, Position) -> bool) -> Vec<bool> {
     let end = |reign: &ReignInterval| reign.end.as_ref().map(|(end, _)| *end);
-    let (mut previous, mut current) = (None, None::<&ReignInterval>);
+    let mut previous = None;
+    let mut current = None::<&ReignInterval>;
     Vec::from_iter(reigns.iter().map(|reign| {
         let outlasts = |it: &ReignInterval| end(reign).is_some_and(|own| end(it).is_none_or(|other| own < other));
         let is_echo = current.is_some_and(|leader| {
@@ -193,7 +195,8 @@ fn intervals(reign: &ReignInterval, pauses: &Pauses, until: Position) -> Vec<Ava
 pub fn leaderless_intervals(available: &[Vec<AvailableInterval>], from: Nanos, to: Nanos) -> Vec<(Nanos, Nanos)> {
     let mut all: Vec<&AvailableInterval> = available.iter().flatten().collect();
     all.sort_by_key(|interval| interval.from);
-    let (mut at, mut out) = (from, Vec::new());
+    let mut at = from;
+    let mut out = Vec::new();
     for interval in all {
         out.push((at, interval.from.time.min(to)));
         at = at.max(interval.to.time);
@@ -205,7 +208,8 @@ pub fn leaderless_intervals(available: &[Vec<AvailableInterval>], from: Nanos, t
 
 /// Returns all failovers whose duration is known, and the number of failovers whose duration is unknown.
 pub fn failovers(available: &[Vec<AvailableInterval>]) -> (Vec<Failover>, u64) {
-    let (mut measured, mut unmeasured) = (Vec::new(), 0);
+    let mut measured = Vec::new();
+    let mut unmeasured = 0;
     let mut before: Option<&AvailableInterval> = None;
     for reign in available {
         let (Some(first), Some(last)) = (reign.first(), reign.last()) else {

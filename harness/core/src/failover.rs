@@ -75,7 +75,8 @@ impl Percentiles {
     /// Sorts `durations` and summarizes them. Returns `None` if there are none.
     pub fn of(durations: &mut [Nanos]) -> Option<Percentiles> {
         durations.sort_unstable();
-        let (count, max) = (durations.len(), *durations.last()?);
+        let count = durations.len();
+        let max = *durations.last()?;
         let [median, p90] = [50, 90].map(|percent| durations[(count * percent).div_ceil(100) - 1]);
         Some(Percentiles {
             count,
@@ -108,7 +109,8 @@ impl LeaderHits {
     }
 
     fn confirm(&mut self, step: &FaultStep, confirmed: Position, beliefs: &Beliefs, hosts: &[HostSpec]) {
-        let (periods, own) = (&self.periods, self.periods.of(step.fault));
+        let periods = &self.periods;
+        let own = self.periods.of(step.fault);
         let (Some(leaders), Some(invoked), None) = (self.leaders.remove(&step.fault), own.requested, own.ended) else {
             return;
         };
@@ -149,12 +151,14 @@ impl LeaderHits {
                 .is_some()
         };
         let mut available = available_intervals(reigns, pauses, last, is_hit);
-        let (mut kinds, mut victims) = (BTreeMap::new(), BTreeMap::new());
+        let mut kinds = BTreeMap::new();
+        let mut victims = BTreeMap::new();
         for (reign, intervals) in reigns.iter().zip(&mut available) {
             let Some((first, end)) = intervals.first().zip(intervals.last()) else {
                 continue;
             };
-            let (from, lost) = (first.from, end.to);
+            let from = first.from;
+            let lost = end.to;
             let Some(hit) = self.responsible(reign.host, from, lost, header.failure_timeout()) else {
                 continue;
             };
@@ -167,7 +171,8 @@ impl LeaderHits {
             if lost < last && from < begin {
                 intervals.retain(|interval| interval.from < begin);
                 if let Some(interval) = intervals.last_mut() {
-                    (interval.to, interval.leader_stopped) = (interval.to.min(begin), true);
+                    interval.to = interval.to.min(begin);
+                    interval.leader_stopped = true;
                     kinds.insert(interval.to, hit.kind);
                     victims.extend(hit.removes.then_some((interval.to, reign.host)));
                 }

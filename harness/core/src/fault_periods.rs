@@ -90,7 +90,10 @@ impl FaultPeriod {
                     self.end_requested.get_or_insert(at.time);
                 }
             }
-            Kind::Ok if step.ends_fault() => (self.last_confirmed_step, self.ended) = (Some(at), Some(at)),
+            Kind::Ok if step.ends_fault() => {
+                self.last_confirmed_step = Some(at);
+                self.ended = Some(at);
+            }
             Kind::Ok => self.last_confirmed_step = Some(at),
             Kind::Fail | Kind::Info => {}
         }
@@ -107,7 +110,8 @@ pub struct FaultPeriods {
 impl FaultPeriods {
     /// Processes the next event of the history.
     pub fn apply_event(&mut self, event: &Event) {
-        let (kind, at) = (event.kind, event.position());
+        let kind = event.kind;
+        let at = event.position();
         match &event.body {
             Body::Fault(step) => {
                 self.all.entry(step.fault).or_default().inject(step, kind, at);
@@ -153,7 +157,8 @@ mod tests {
     fn readings(story: &str) -> String {
         let mut periods = FaultPeriods::default();
         for (word, index) in story.split(' ').zip(1..) {
-            let (hosts, (name, sign)) = (Vec::new(), word.split_at(word.len() - 1));
+            let hosts = Vec::new();
+            let (name, sign) = word.split_at(word.len() - 1);
             let step = |action| FaultStep {
                 fault: 1,
                 kind: FaultKind::Terminate,

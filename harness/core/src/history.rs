@@ -151,7 +151,8 @@ impl<R: BufRead> Reader<R> {
     /// Creates a reader and reads the header line.
     pub fn new(input: R) -> Result<Reader<R>, ReadError> {
         let mut input = BufReader::with_capacity(BUFFER_BYTES, utf8_reader(input));
-        let (mut buffer, mut line) = (Vec::new(), 1);
+        let mut buffer = Vec::new();
+        let mut line = 1;
         read_nonblank_line(&mut input, &mut buffer, &mut line)?;
         if buffer.trim_ascii().contains(&b'\r') {
             return Err(ReadError::Malformed {
@@ -226,11 +227,13 @@ impl<R: BufRead> Reader<R> {
     #[inline(always)]
     fn check(&mut self, event: &Event) -> Result<(), ReadError> {
         if event.index != self.next_index {
-            let (index, next) = (event.index, self.next_index);
+            let index = event.index;
+            let next = self.next_index;
             return Err(self.malformed(format!("index {index}, expected {next}")));
         }
         if event.time < self.last_time {
-            let (time, last) = (event.time, self.last_time);
+            let time = event.time;
+            let last = self.last_time;
             return Err(self.malformed(format!("time {time} is before the previous event's {last}")));
         }
         if let Some(host) = event.body.host()

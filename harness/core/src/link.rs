@@ -92,7 +92,8 @@ impl LinkSet {
         match &self.0 {
             Links::List(list) => list.clone(),
             Links::Matrix(matrix) => {
-                let (hosts, n) = (&matrix.hosts, matrix.hosts.len());
+                let hosts = &matrix.hosts;
+                let n = matrix.hosts.len();
                 let positions = (0..n * n).filter(|position| matrix.is_set(*position));
                 positions
                     .map(|position| Link {

@@ -158,7 +158,8 @@ impl Plan {
     /// Returns a line for each container, pod or machine that the run attaches to.
     pub fn attached_targets(&self) -> Vec<String> {
         let describe = |machine: &Machine| {
-            let (role, units) = (machine.role.name(), machine.units.join(", "));
+            let role = machine.role.name();
+            let units = machine.units.join(", ");
             let observed = self.deploy.judged_signal().and_then(|signal| signal.address);
             let signal = machine.virtual_address.filter(|address| Some(*address) == observed);
             let signal = signal.map_or_else(String::new, |address| format!("; it leads while it has {address}"));

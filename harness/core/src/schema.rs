@@ -80,7 +80,8 @@ fn simplify(value: &mut Value) {
                     .filter(|list| list.len() == 1)
                     .map(|list| list[0].clone())
             };
-            let (only_type, only_schema) = (only("type"), only("anyOf"));
+            let only_type = only("type");
+            let only_schema = only("anyOf");
             schema.extend(only_type.map(|name| ("type".to_string(), name)));
             if let Some(Value::Object(inner)) = only_schema {
                 schema.remove("anyOf");

@@ -199,7 +199,8 @@ mod tests {
     fn a_small_map_behaves_like_a_btree_map() {
         let mut rng = crate::seed::rng_for_label(1, "small map");
         for keys in [3, 24, 80] {
-            let (mut map, mut model) = (SmallMap::default(), BTreeMap::new());
+            let mut map = SmallMap::default();
+            let mut model = BTreeMap::new();
             for value in 0..2000 {
                 let key = rng.random_range(0..keys);
                 match rng.random_range(0..4) {

@@ -61,7 +61,8 @@ impl Invariant {
 
     /// Returns the hosts that are asked. A server without a database gives no answer to a query.
     pub fn hosts(&self, hosts: &[HostSpec]) -> Vec<Name> {
-        let (keys, first) = (self.keys(), hosts.iter().find(|host| host.accepts_operations));
+        let keys = self.keys();
+        let first = hosts.iter().find(|host| host.accepts_operations);
         let is_asked = |host: &&HostSpec| match &keys.on {
             Some(on) => host.name.as_str() == on,
             None if keys.query.is_some() => host.role == HostRole::Server,

@@ -332,9 +332,17 @@ mod tests {
     #[test]
     fn secrets_are_masked_in_the_lines_and_fields_of_a_survey() {
         let observations = |text: &str| {
-            let (url, place, value) = ("http://{ip}/".into(), Default::default(), text.into());
-            [Observation::Line(text.into()), Observation::Field { url, place, value }]
-                .map(|it| CandidateLine::Event(UnsolicitedEvent::Surveyed { observation: it.into() }).to_json())
+            let place = Default::default();
+            let value = text.into();
+            [
+                Observation::Line(text.into()),
+                Observation::Field {
+                    url: "http://{ip}/".into(),
+                    place,
+                    value,
+                },
+            ]
+            .map(|it| CandidateLine::Event(UnsolicitedEvent::Surveyed { observation: it.into() }).to_json())
         };
         let secrets = Secrets::new(["hunter2".to_string()]);
         let mask = |line: String| {

@@ -229,7 +229,8 @@ impl UnreadTraffic {
     /// Returns a clause about this traffic of `host`.
     pub fn describe(&self, host: Name) -> String {
         let to = if self.peer.is_empty() { "" } else { " to " };
-        let (peer, why) = (&self.peer, &self.why);
+        let peer = &self.peer;
+        let why = &self.why;
         match why.as_str() {
             UnreadTraffic::ENCRYPTED => format!(
                 "traffic of {host}{to}{peer} was not read ({why}; {})",

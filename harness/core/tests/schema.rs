@@ -79,7 +79,8 @@ fn files() -> Vec<(String, String)> {
 
 #[test]
 fn the_schema_has_each_type_that_a_schema_refers_to() {
-    let (schema, own) = (splitbrain_core::schema::plan_schema(), "\"#");
+    let schema = splitbrain_core::schema::plan_schema();
+    let own = "\"#";
     let plan = schema.to_string();
     let others = ["result", "history"].map(|name| read(&format!("harness/docs/schemas/{name}.v1.json")));
     for rest in (plan.split(own).skip(1)).chain(others.iter().flat_map(|text| text.split("plan.v1.json#").skip(1))) {

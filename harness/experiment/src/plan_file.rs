@@ -239,7 +239,8 @@ pub fn read_written(path: &Path, failure_timeout: Option<Nanos>) -> Result<Writt
         }
     }
     if compose_plan::is_compose_file(path) {
-        (plan.environment, plan.compose.file) = (Environment::Compose, file.to_string());
+        plan.environment = Environment::Compose;
+        plan.compose.file = file.to_string();
         plan.system = CUSTOM.to_string();
     }
     written.scale_times();
@@ -350,7 +351,8 @@ mod tests {
     fn the_command_of_a_run_names_the_version_of_its_system() {
         for system in ["JGroups-Raft@1.0.11.Final", "mongodb@7.0.1"] {
             let plan = complete(Plan::new(system, Environment::Local)).unwrap();
-            let (command, (name, version)) = (replay_command(&plan, 7, None), system.split_once('@').unwrap());
+            let command = replay_command(&plan, 7, None);
+            let (name, version) = system.split_once('@').unwrap();
             assert_eq!(plan.name, name.to_lowercase());
             let start = format!("splitbrain run --system {}@{version} ", plan.name);
             assert!(command.starts_with(&start) && !command.contains(" -o "), "{command}");

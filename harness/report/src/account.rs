@@ -127,7 +127,8 @@ impl<'a> Narrator<'a> {
     }
 
     pub fn account(&self, finding: &Finding) -> Account<'a> {
-        let (anomaly, subject) = (finding.first.anomaly, finding.subject());
+        let anomaly = finding.first.anomaly;
+        let subject = finding.subject();
         let (mut steps, notes) = self.evidence(anomaly);
         if !std::ptr::eq(anomaly, subject) {
             steps.extend(self.conclusion(subject));
@@ -191,7 +192,8 @@ impl<'a> Narrator<'a> {
 
     /// Converts each sentence of the checker to a step at the last event that it mentions, or else to a note.
     fn evidence(&self, anomaly: &Anomaly) -> (Vec<Step>, Vec<String>) {
-        let (mut steps, mut notes) = (Vec::new(), Vec::new());
+        let mut steps = Vec::new();
+        let mut notes = Vec::new();
         for sentence in &anomaly.explanation {
             let (text, events) = phrases::without_references(sentence, &anomaly.evidence);
             match events.into_iter().max().and_then(|index| self.event(index)) {
@@ -336,7 +338,8 @@ impl<'a> Narrator<'a> {
 /// several sentences about it.
 fn select(mut candidates: Vec<Step>) -> Vec<Step> {
     candidates.sort_by_key(|step| step.importance);
-    let (mut steps, mut lines) = (Vec::<Step>::new(), 0);
+    let mut steps = Vec::<Step>::new();
+    let mut lines = 0;
     for step in candidates {
         let is_told = matches!(step.source, Source::Event(_)) && steps.iter().any(|told| told.source == step.source);
         let needed = step.text.chars().count().div_ceil(LINE_CHARACTERS);

@@ -36,7 +36,8 @@ impl CompressedTables {
     /// Compresses the operations and writes of a timeline.
     pub fn from_timeline(timeline: &Timeline) -> CompressedTables {
         let unit = (timeline.end.0 / u64::from(u32::MAX) + 1).max(1_000);
-        let ((op_count, ops), (write_count, storage_writes)) = (ops(timeline, unit), stores(timeline, unit));
+        let (op_count, ops) = ops(timeline, unit);
+        let (write_count, storage_writes) = stores(timeline, unit);
         CompressedTables {
             time_unit_nanos: unit,
             ops,

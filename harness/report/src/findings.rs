@@ -135,7 +135,8 @@ impl Serialize for Finding<'_> {
 /// Groups all anomalies that the verdicts list. Violations come first, and among them the strongest evidence. Then the
 /// times decide.
 pub fn group_anomalies<'a>(promises: &[Promise], verdicts: &'a [Verdict]) -> Vec<Finding<'a>> {
-    let (mut all, lookback) = (ranked_anomalies(verdicts), lookback(promises));
+    let mut all = ranked_anomalies(verdicts);
+    let lookback = lookback(promises);
     // For equal evidence, each cause must be grouped before its effects.
     all.sort_by_key(|n| (importance(n.anomaly), depth(n.anomaly.guarantee.family())));
     let mut findings: Vec<Finding> = Vec::new();
@@ -356,7 +357,8 @@ mod tests {
 
     #[test]
     fn stronger_evidence_comes_first_and_is_never_folded_under_weaker_evidence() {
-        let (belief, work) = ((Violation, StepDown, 10, "n1"), (Violation, ExclusiveWork, 11, "n1"));
+        let belief = (Violation, StepDown, 10, "n1");
+        let work = (Violation, ExclusiveWork, 11, "n1");
         assert_eq!(
             grouped(&[belief, work, (Violation, OrderedEffects, 40, "n1")]),
             [[2, 1, 0]]

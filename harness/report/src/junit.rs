@@ -84,7 +84,8 @@ pub(crate) fn suite_xml(name: &str, seconds: f64, properties: &[(&str, &str)], c
 /// Converts a run to JUnit XML. `fail_on` is the lowest severity of an anomaly that makes a test case fail.
 pub fn render_junit_xml(run: &Run, fail_on: Severity) -> String {
     let plan = &run.header.plan;
-    let (seed, torn) = (run.header.seed.to_string(), run.partial_line_bytes.to_string());
+    let seed = run.header.seed.to_string();
+    let torn = run.partial_line_bytes.to_string();
     let validity = splitbrain_core::verdict::worst_validity(run.verdicts);
     let findings = group_anomalies(&run.header.promises, run.verdicts);
     let names = Vec::from_iter((1..=findings.len()).map(|number| format!("finding-{number}")));

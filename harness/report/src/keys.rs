@@ -63,7 +63,8 @@ fn first_key<'a>(run: &Run, mut events: impl Iterator<Item = &'a Event>) -> Opti
 /// Returns the history of `key`, or else of the first key, as a run without keys has it.
 pub(crate) fn history_of_key(run: &Run, key: Option<String>) -> Vec<Event> {
     let first = || first_key(run, run.events.iter());
-    let (key, mut events) = (key.or_else(first).unwrap_or_default(), Vec::new());
+    let key = key.or_else(first).unwrap_or_default();
+    let mut events = Vec::new();
     let mut history = KeyedHistory::with_work_of(run.header, BTreeSet::from([key.clone()]));
     with_reigns(&run.header.plan, run.events, |event| history.push(event));
     history.replay(&key, |event| events.push(event.clone()));
@@ -79,11 +80,13 @@ impl Keys {
         let mut history = KeyedHistory::with_work_of(run.header, notable.iter().cloned().collect());
         with_reigns(&run.header.plan, run.events, |event| history.push(event));
         let required = BTreeSet::from_iter(history.holders().required_keys());
-        let (mut keys, mut all) = (Keys::default(), Outages::default());
+        let mut keys = Keys::default();
+        let mut all = Outages::default();
         for key in history.keys() {
             let (reigns, outages) = measure(run, &history, key);
             all.failovers.extend(outages.failovers);
-            (all.unmeasured, all.faults_phase) = (all.unmeasured + outages.unmeasured, outages.faults_phase);
+            all.unmeasured = all.unmeasured + outages.unmeasured;
+            all.faults_phase = outages.faults_phase;
             if required.contains(key) {
                 all.leaderless = all.leaderless.max(outages.leaderless);
                 all.longest_leaderless = all.longest_leaderless.max(outages.longest_leaderless);

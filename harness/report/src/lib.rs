@@ -102,7 +102,10 @@ pub struct Attachments {
 impl Attachments {
     /// Creates empty attachments for `run`.
     pub fn new(run: &Run) -> Attachments {
-        let (logs, next_steps) = (Logs::new(run), Vec::new());
-        Attachments { logs, next_steps }
+        let logs = Logs::new(run);
+        Attachments {
+            logs,
+            next_steps: Vec::new(),
+        }
     }
 }

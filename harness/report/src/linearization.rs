@@ -79,7 +79,8 @@ impl Layout {
             events.extend([(call.invoked, None), (call.completed.unwrap_or(u64::MAX), Some(call))]);
         }
         events.sort_by_key(|(line, _)| *line);
-        let (mut positions, mut x) = (BTreeMap::new(), MARGIN);
+        let mut positions = BTreeMap::new();
+        let mut x = MARGIN;
         for (line, completed) in events {
             // A bar is long enough for its text.
             let width = |call: &DiagramOperation| CHARACTER * call.text.chars().count().min(MAX_LABEL) + STEP;
@@ -133,7 +134,8 @@ fn last<T>(items: &[T]) -> &[T] {
 
 /// Creates an HTML page that shows the result of a linearizability check.
 pub fn linearization_html(result: &Linearization) -> String {
-    let (order, conflict) = (last(result.order), last(result.conflict));
+    let order = last(result.order);
+    let conflict = last(result.conflict);
     let next = &result.next[..result.next.len().min(MAX_CALLS)];
     let numbers = order
         .iter()
@@ -193,7 +195,8 @@ pub fn linearization_html(result: &Linearization) -> String {
 }
 
 fn drawing(layout: &Layout, order: &[u32], conflict: &[u32]) -> Markup {
-    let (end, height) = (layout.x(u64::MAX), 14 + ROW * layout.processes.len());
+    let end = layout.x(u64::MAX);
+    let height = 14 + ROW * layout.processes.len();
     let points = layout.points(order);
     html! {
         svg width=(end + MARGIN) height=(height) role="group" aria-label="Operations of each process" {
@@ -235,7 +238,8 @@ mod tests {
             completed,
         };
         let calls = [(1, Some(8)), (2, Some(5)), (3, None), (4, Some(6))].map(call);
-        let (layout, order) = (Layout::new((0..).zip(calls).collect()), [3, 1, 2, 0]);
+        let layout = Layout::new((0..).zip(calls).collect());
+        let order = [3, 1, 2, 0];
         let points = layout.points(&order);
         assert!(points.is_sorted_by(|a, b| a.0 < b.0), "{points:?}");
         for (number, (x, y)) in order.into_iter().zip(points) {

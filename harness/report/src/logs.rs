@@ -165,14 +165,16 @@ impl Logs {
     /// Adds a line that arrived at `time`. The lines of different processes can be added in any order.
     pub fn add(&mut self, host: Name, process: &str, time: Nanos, text: &str) {
         // A process can write after the last event, during its shutdown.
-        let (time, level) = (time.min(self.end), Level::of_line(text));
+        let time = time.min(self.end);
+        let level = Level::of_line(text);
         self.total += 1;
         self.density.iter_mut().for_each(|bins| bins.resize(BINS, 0));
         let bin = u128::from(time.0) * BINS as u128 / (u128::from(self.end.0) + 1);
         self.density[level as usize][bin as usize] += 1;
         let priority = self.times.priority(time);
         let (total, by_host) = &mut self.bytes[priority as usize];
-        let (own, reserve) = (by_host.entry(host).or_default(), priority.max_bytes() / 4);
+        let own = by_host.entry(host).or_default();
+        let reserve = priority.max_bytes() / 4;
         // Each host has a share of the reserve, so that one long log does not displace the other logs.
         if *total < 3 * reserve || *own < reserve / self.hosts.max(1) {
             let (message, fields) = split_json(text).unwrap_or_else(|| (text.replace('\t', " "), String::new()));
@@ -272,7 +274,8 @@ mod tests {
             ..Logs::default()
         };
         logs.times.faults.push(Nanos::secs(50));
-        let (host, text) = ("n1".parse().unwrap(), "x".repeat(500));
+        let host = "n1".parse().unwrap();
+        let text = "x".repeat(500);
         (0..20_000).for_each(|_| logs.add(host, "p", Nanos::secs(1), &text));
         let kept = logs.lines.len();
         for millis in [48_999, 49_000, 51_000, 51_001] {

@@ -45,7 +45,8 @@ pub fn format_run_as_markdown(run: &Run) -> String {
     );
     let checkers = run.verdicts.iter().map(|v| {
         let count = |severity| verdict_text::anomaly_count(v, severity).to_string();
-        let (violations, hazards) = (count(Severity::Violation), count(Severity::Hazard));
+        let violations = count(Severity::Violation);
+        let hazards = count(Severity::Hazard);
         [
             v.checker.clone(),
             result(v.validity),
@@ -103,7 +104,8 @@ pub(crate) fn table<'a>(head: impl AsRef<[&'a str]>, rows: impl Iterator<Item = 
             Vec::from_iter(row.iter().map(|cell| escape(cell))).join(" | ")
         )
     };
-    let (head, rows) = (head.as_ref(), String::from_iter(rows.map(|row| line(row.as_ref()))));
+    let head = head.as_ref();
+    let rows = String::from_iter(rows.map(|row| line(row.as_ref())));
     match rows.is_empty() {
         true => rows,
         false => format!("| {} |\n{}|\n{rows}\n", head.join(" | "), "|---".repeat(head.len())),

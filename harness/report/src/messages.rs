@@ -150,7 +150,8 @@ fn diagram(run: &Run, messages: &[Message], rows: &[(Nanos, Row)]) -> Markup {
 
 /// Draws the arrow of a message. `y2` is `None` if the message was lost.
 fn arrow(message: &Message, (x1, y1): (usize, usize), (x2, y2): (usize, Option<usize>)) -> Markup {
-    let (is_leftward, is_lost) = (x2 < x1, y2.is_none());
+    let is_leftward = x2 < x1;
+    let is_lost = y2.is_none();
     let x2 = match (is_lost, is_leftward) {
         (false, _) => x2,
         (true, true) => x2 + 24,

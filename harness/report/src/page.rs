@@ -50,7 +50,8 @@ const FAULT_COLORS: usize = 15;
 static STYLE: LazyLock<String> = LazyLock::new(|| {
     let mut style = crate::page_head::PAGE_STYLE.to_string() + include_str!("../assets/timeline.css");
     for (i, kind) in FaultKind::families().enumerate() {
-        let (name, color) = (kind.name(), i % FAULT_COLORS);
+        let name = kind.name();
+        let color = i % FAULT_COLORS;
         style += &format!(":root {{ --{name}: var(--f{color}); }} .{name} {{ --fault: var(--f{color}); }}\n");
     }
     style
@@ -117,7 +118,8 @@ fn full_page(
     max_anomalies: usize,
     omits_rows: bool,
 ) -> String {
-    let (narrator, partitions) = (Narrator::new(run, timeline, &attachments.logs), Partitions::new(run));
+    let narrator = Narrator::new(run, timeline, &attachments.logs);
+    let partitions = Partitions::new(run);
     let mut findings = group_anomalies(&run.header.promises, run.verdicts);
     findings.truncate(max_anomalies);
     let max_folded = max_anomalies / findings.len().max(1);
@@ -133,7 +135,8 @@ fn full_page(
         partitions: &partitions,
         told: told.collect(),
     };
-    let (anomalies, opening) = (findings.anomalies(), findings.lead().map(|(_, account)| account.window));
+    let anomalies = findings.anomalies();
+    let opening = findings.lead().map(|(_, account)| account.window);
     let data = interactive::embedded_data_html(timeline, &anomalies, tables, &attachments.logs, opening);
     let costs = ClientTable::new(run, MAX_COSTS);
     let lead = html! {
@@ -214,10 +217,8 @@ fn verdict_page(run: &Run) -> String {
 
 fn head(run: &Run) -> Markup {
     let validity = worst_validity(run.verdicts);
-    let (symbol, name) = (
-        verdict_text::validity_symbol(validity),
-        verdict_text::validity_name(validity),
-    );
+    let symbol = verdict_text::validity_symbol(validity);
+    let name = verdict_text::validity_name(validity);
     let title = format!("{symbol} {name}: {}", truncate_text(run.title, 200));
     crate::page_head::head(&title, &STYLE, Some(SCRIPT))
 }

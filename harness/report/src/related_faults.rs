@@ -35,7 +35,8 @@ pub fn describe_faults(faults: &[&FaultSpan], timeline: &Timeline, max: usize) -
     shown.sort_by_key(|fault| fault.active_since);
     let describe = |fault: &&FaultSpan| {
         let (from, to) = fault.interval(timeline.end).unwrap_or_default();
-        let (number, description) = (fault.fault_number, truncate_text(&fault.description, 120));
+        let number = fault.fault_number;
+        let description = truncate_text(&fault.description, 120);
         format!(
             "fault {number}, {description} ({} to {} s)",
             format_time(from),
@@ -69,7 +70,8 @@ mod tests {
         timeline.faults = faults.map(fault).to_vec();
         anomaly.hosts = vec!["n1".parse().unwrap()];
         for (start, expected) in [(20, vec![2, 3]), (10, vec![1])] {
-            (anomaly.from, anomaly.to) = (Nanos::secs(start), Nanos::secs(start + 1));
+            anomaly.from = Nanos::secs(start);
+            anomaly.to = Nanos::secs(start + 1);
             let related = related_faults(&made.header, &timeline, &anomaly);
             assert_eq!(Vec::from_iter(related.iter().map(|fault| fault.fault_number)), expected);
         }

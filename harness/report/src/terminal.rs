@@ -57,10 +57,8 @@ impl TerminalOptions {
 /// Formats the parts of the result that `options` select. The accounts use the votes and the lines in `logs`.
 pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options: TerminalOptions) -> String {
     let Facts { timeline, keys } = run.facts();
-    let (validity, max) = (
-        worst_validity(run.verdicts),
-        MAX_INTERVALS[usize::from(options.verbose)],
-    );
+    let validity = worst_validity(run.verdicts);
+    let max = MAX_INTERVALS[usize::from(options.verbose)];
     let mut blocks = Vec::from_iter(ClientTable::new(run, max).map(|table| table.to_text()));
     blocks.extend(options.timeline.then(|| faults_and_leaders(run, timeline, keys, max)));
     if options.verbose {
@@ -71,7 +69,8 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
     }
     blocks.push(gaps_between_jobs(run));
     let findings = group_anomalies(&run.header.promises, run.verdicts);
-    let (narrator, mut lines) = (Narrator::new(run, timeline, logs), String::new());
+    let narrator = Narrator::new(run, timeline, logs);
+    let mut lines = String::new();
     for finding in findings.iter().take(MAX_FINDINGS) {
         match finding.first.anomaly.severity >= options.explains {
             true => blocks.push(explained(

@@ -98,7 +98,9 @@ fn event_rows(run: &Run, logs: &Logs) -> (Vec<Row>, bool) {
     let mut evidence = Vec::from_iter(anomalies.flat_map(|anomaly| anomaly.evidence.iter().copied()));
     evidence.sort_unstable();
     let is_evidence = |index| evidence.binary_search(&index).is_ok();
-    let (mut rows, mut bytes, mut is_reduced) = (Vec::new(), [0; 4], false);
+    let mut rows = Vec::new();
+    let mut bytes = [0; 4];
+    let mut is_reduced = false;
     let mut add = |event: &Event, invocation: Option<u64>| {
         let is_frequent = invocation.is_some() || matches!(event.body, Body::Applied { .. } | Body::Stored { .. });
         let is_needed = is_evidence(event.index) || invocation.is_some_and(is_evidence);
@@ -161,7 +163,8 @@ fn describe(event: &Event) -> (String, String) {
             (name.to_string(), text)
         }
         body => {
-            let (json, mut text) = (serde_json::to_value(body).unwrap_or_default(), String::new());
+            let json = serde_json::to_value(body).unwrap_or_default();
+            let mut text = String::new();
             write_fields("value", &json["value"], &mut text);
             (json["f"].as_str().unwrap_or_default().to_string(), text)
         }

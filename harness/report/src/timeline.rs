@@ -315,14 +315,14 @@ impl<'a> Fold<'a> {
                 },
                 _,
             ) => {
-                let (target, hit, why) = (target.clone(), *hit, why.clone());
+                let hit = *hit;
                 self.aims.push((
                     now,
                     *fault,
                     TargetingResult {
-                        target,
+                        target: target.clone(),
                         target_match: hit,
-                        why,
+                        why: why.clone(),
                     },
                 ));
             }
@@ -446,7 +446,8 @@ impl<'a> Fold<'a> {
         let p = &mut self.timeline;
         for fault in &mut p.faults {
             let period = self.leadership.fault_periods().of(fault.fault_number);
-            (fault.active_since, fault.healed) = (period.verified().map(|(from, _)| from), period.healed());
+            fault.active_since = period.verified().map(|(from, _)| from);
+            fault.healed = period.healed();
         }
         for (time, number, aimed) in self.aims {
             faults::aim(&mut p.faults, time, number, aimed);

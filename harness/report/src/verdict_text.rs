@@ -60,7 +60,8 @@ pub fn severity_symbol(s: Severity) -> &'static str {
 
 /// Returns the severity, the guarantee and the title of an anomaly in one line.
 pub fn headline(anomaly: &Anomaly) -> String {
-    let (severity, title) = (severity_name(anomaly.severity), show_hidden_chars(&anomaly.title));
+    let severity = severity_name(anomaly.severity);
+    let title = show_hidden_chars(&anomaly.title);
     format!("{severity} of {}: {title}", anomaly.guarantee.name())
 }
 
@@ -131,7 +132,8 @@ pub fn unchecked_work(plan: &Plan) -> Option<String> {
 
 /// Summarizes a run without a verdict for a reader who gets its error too.
 pub(crate) fn failure_summary(header: &Header) -> String {
-    let (system, seed) = (header.plan.title(), header.seed);
+    let system = header.plan.title();
+    let seed = header.seed;
     format!("No verdict for {system} (seed {seed}): the run was aborted.")
 }
 
@@ -145,7 +147,8 @@ fn broken_promises(header: &Header, verdicts: &[Verdict]) -> String {
             .filter(|first| first.anomaly.severity == Severity::Violation)
             .map(|first| first.guarantee()),
     );
-    let (mut own, mut following) = (0, 0);
+    let mut own = 0;
+    let mut following = 0;
     for verdict in verdicts {
         let follows = verdict
             .anomalies

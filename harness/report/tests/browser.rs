@@ -176,7 +176,8 @@ fn two_fingers_zoom_on_a_phone() {
         "(() => { const r = document.getElementById('lanes').getBoundingClientRect();
            return [r.left + r.width / 2, r.top + r.height / 2]; })()",
     );
-    let (x, y) = (r[0].as_f64().unwrap(), r[1].as_f64().unwrap());
+    let x = r[0].as_f64().unwrap();
+    let y = r[1].as_f64().unwrap();
     let touch = |b: &mut Chromium, kind: &str, d: f64| {
         let points = if kind == "touchEnd" {
             json!([])
@@ -264,7 +265,8 @@ fn hostile_text_is_not_executed() {
         }
     }
     for a in made.verdicts.iter_mut().flat_map(|v| &mut v.anomalies) {
-        (a.title, a.explanation[0]) = (EVIL.into(), EVIL.into());
+        a.title = EVIL.into();
+        a.explanation[0] = EVIL.into();
     }
     let mut browser = Chromium::start("hostile");
     for width in [1280, 390] {
@@ -331,7 +333,8 @@ fn million_operations_load_fast() {
 #[test]
 fn the_page_of_any_history_is_small() {
     let mut made = made();
-    let (once, end) = (made.events.clone(), made.events.last().unwrap().time);
+    let once = made.events.clone();
+    let end = made.events.last().unwrap().time;
     for round in 1..3000 {
         for mut event in once
             .iter()
@@ -341,7 +344,8 @@ fn the_page_of_any_history_is_small() {
             if let Body::Fault(step) | Body::Heal(step) = &mut event.body {
                 step.fault += 100 * round;
             }
-            (event.index, event.time) = (made.events.len() as u64, event.time + end * u64::from(round));
+            event.index = made.events.len() as u64;
+            event.time = event.time + end * u64::from(round);
             made.events.push(event);
         }
     }

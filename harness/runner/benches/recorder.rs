@@ -53,7 +53,8 @@ impl Times {
         let mut left = (all as f64 * share).ceil() as u64;
         for (i, count) in self.classes.iter().enumerate() {
             if *count >= left {
-                let (power, part) = (i as u64 / 16, i as u64 % 16);
+                let power = i as u64 / 16;
+                let part = i as u64 % 16;
                 return ((17 + part) << power >> 4).min(self.longest);
             }
             left -= count;
@@ -142,10 +143,12 @@ fn round(record: impl FnOnce(&mut Recorder) -> u64) -> Round {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let path = dir.path().join("history.jsonl");
     let mut recorder = Recorder::create(&path, &header()).expect("a new file");
-    let (began, before) = (Instant::now(), cpu());
+    let began = Instant::now();
+    let before = cpu();
     let events = record(&mut recorder);
     recorder.wait_for_sync().expect("room for the history");
-    let (took, after) = (began.elapsed(), cpu());
+    let took = began.elapsed();
+    let after = cpu();
     let cpu = [0, 1].map(|i| after[i] - before[i]);
     let stats = recorder.stats();
     recorder.close().expect("room for the history");

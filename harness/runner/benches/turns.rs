@@ -151,7 +151,8 @@ fn cpu_time() -> Duration {
 fn run(hosts: &[HostSpec], mut sink: impl FnMut(&Event) -> Result<(), String>) -> [f64; 2] {
     let mut world = Nothing::new(hosts);
     let mut answered = 0u64;
-    let (began, cpu) = (Instant::now(), cpu_time());
+    let began = Instant::now();
+    let cpu = cpu_time();
     let inputs = EventLoopInputs {
         fencing_device: None,
         accepts_fence_requests: false,

@@ -143,7 +143,8 @@ pub fn execute_run<'a>(
             heal_timeout,
             ..
         } = &mut setup.limits;
-        (*operation_timeout, *heal_timeout) = (*operation_timeout * patience.div_ceil(2), *heal_timeout * patience);
+        *operation_timeout = *operation_timeout * patience.div_ceil(2);
+        *heal_timeout = *heal_timeout * patience;
     }
     let bystanders = standbys::Bystanders::of(plan, setup.hosts);
     let requests = requests::Requests::of(plan, setup.hosts);
@@ -406,7 +407,8 @@ impl Loop<'_> {
         };
         let outcome = match outcome {
             Outcome::Ok(answer) if !run_state::answer_matches(open.op, answer) => {
-                let (host, operation) = (open.host, open.op.name());
+                let host = open.host;
+                let operation = open.op.name();
                 self.fail(format!("{host}: wrong answer to {operation}: {answer:?}"));
                 Outcome::Info("an answer to another question".to_string())
             }
@@ -612,7 +614,8 @@ impl Loop<'_> {
         if phase == RunPhase::End && self.input.limits.checks_standbys && self.failure.is_none() && !self.interrupted {
             self.check_standbys(now);
         }
-        (self.phase_extension, self.is_prolonged) = (Nanos::ZERO, false);
+        self.phase_extension = Nanos::ZERO;
+        self.is_prolonged = false;
         self.state.enter_phase(phase, now);
         self.record(now, Process::Control, Kind::Info, Body::Phase { phase }, None);
     }

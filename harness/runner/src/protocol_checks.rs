@@ -80,7 +80,8 @@ impl ProtocolChecks {
     /// Checks a candidate's response to an operation. Returns an error if the response contradicts earlier lines.
     pub fn check_answer(&mut self, host: Name, now: Nanos, answer: Option<&Answer>) -> Result<(), String> {
         let state = self.0.get_or_insert(host, Default::default);
-        (state.last_answer, state.timeouts) = (now, 0);
+        state.last_answer = now;
+        state.timeouts = 0;
         match answer {
             Some(Answer::Status(Status {
                 role: Role::Leader,

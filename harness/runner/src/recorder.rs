@@ -270,7 +270,8 @@ impl Disk {
 }
 
 fn write_until_closed(shared: &(Mutex<Shared>, Condvar), disk: &mut Disk, path: &Path) {
-    let (mut taken, mut replacement) = (Vec::new(), buffer());
+    let mut taken = Vec::new();
+    let mut replacement = buffer();
     let mut began = Instant::now();
     let mut due = began + FSYNC_INTERVAL;
     loop {

@@ -87,10 +87,8 @@ impl RunDir {
 
     /// Adds links to this run, with its time and with the name `latest`, to the folder of the plan `name`.
     pub fn link_under(&self, name: &str) -> Result<(), String> {
-        let (own, run) = (
-            self.path.parent().unwrap_or(&self.path),
-            self.path.file_name().unwrap_or_default(),
-        );
+        let own = self.path.parent().unwrap_or(&self.path);
+        let run = self.path.file_name().unwrap_or_default();
         let folder = own.with_file_name(name);
         fs::create_dir_all(&folder).map_err(|e| format!("failed to create {}: {e}", folder.display()))?;
         let target = Path::new("..").join(own.file_name().unwrap_or_default()).join(run);
@@ -128,7 +126,8 @@ impl RunDir {
 
     /// Compresses the history, compares the compressed file with the original, and then deletes the original.
     pub fn compress_history(&self) -> Result<(), String> {
-        let (plain, sealed) = (self.file_path(HISTORY_FILE), self.file_path(COMPRESSED_HISTORY_FILE));
+        let plain = self.file_path(HISTORY_FILE);
+        let sealed = self.file_path(COMPRESSED_HISTORY_FILE);
         let draft = self.file_path(".history.draft");
         let pack = || -> std::io::Result<()> {
             let mut packed = File::create(&draft)?;
@@ -209,12 +208,11 @@ pub fn missing_ancestors(path: &Path) -> Vec<PathBuf> {
 }
 
 fn same(a: &mut impl Read, b: &mut impl Read) -> std::io::Result<bool> {
-    let (mut a, mut b) = (
-        BufReader::with_capacity(1 << 16, a),
-        BufReader::with_capacity(1 << 16, b),
-    );
+    let mut a = BufReader::with_capacity(1 << 16, a);
+    let mut b = BufReader::with_capacity(1 << 16, b);
     loop {
-        let (x, y) = (a.fill_buf()?, b.fill_buf()?);
+        let x = a.fill_buf()?;
+        let y = b.fill_buf()?;
         let n = x.len().min(y.len());
         if n == 0 {
             return Ok(x.is_empty() && y.is_empty());

@@ -77,13 +77,12 @@ impl Corpus {
         }
         moments.extend(states);
         moments.truncate(MAX_MOMENTS);
-        let (script, uses) = (script.to_vec(), 0);
         self.entries.push(Entry {
             seed,
-            script,
+            script: script.to_vec(),
             moments,
             reward,
-            uses,
+            uses: 0,
         });
         self.limit_entries();
     }

@@ -118,7 +118,8 @@ impl Generator {
 
     /// A host loses its role or its session, and another fault hits it while it campaigns again.
     fn disturbed_campaign(&mut self, at: Nanos) -> Nanos {
-        let (absence, lasting) = (self.between(1.1, 2.0), self.between(0.1, 1.5));
+        let absence = self.between(1.1, 2.0);
+        let lasting = self.between(0.1, 1.5);
         let first = self.draw(OUTAGES, &[Target::Leader, Target::NonLeader], at, absence);
         let mut second = self.draw_after(end_of(&first), &[Connection, Partition], at, lasting);
         select_all_connections(&mut second, ConnectionMode::DropReply);
@@ -172,7 +173,8 @@ impl Generator {
         cut.until = Some(Condition::Event(Trigger::Elected));
         // Clients can keep their leader while the servers restart.
         if self.targets_servers || !self.triggers.contains(&Trigger::Elected) {
-            (cut.until, cut.lasting) = (None, self.between(3.0, 5.0));
+            cut.until = None;
+            cut.lasting = self.between(3.0, 5.0);
         }
         self.script.push(cut);
         self.power_cut(at + Nanos::millis(200))
@@ -206,13 +208,16 @@ impl Generator {
         }
         // Only servers have files.
         self.targets_servers = self.server_timers.is_some();
-        let (absence, wait) = (self.between(2.5, 4.0), self.between(2.0, 3.0));
+        let absence = self.between(2.5, 4.0);
+        let wait = self.between(2.0, 3.0);
         let cut = self.isolation(Target::Leader, at, absence);
         let mut point = self.sampler.sample_fault(Point);
-        (point.at, point.lasting) = (at, absence);
+        point.at = at;
+        point.lasting = absence;
         let mut point = self.retarget(point, &[Target::Follower]);
         if self.rng.random_ratio(2, 3) {
-            (point.when, point.lasting) = (Some(Condition::Event(end_of(&cut))), wait + RECONNECTION);
+            point.when = Some(Condition::Event(end_of(&cut)));
+            point.lasting = wait + RECONNECTION;
             point.until = Some(Condition::Event(Trigger::Restarted));
             point = point.with_target(Target::EventHost);
         }
@@ -223,7 +228,9 @@ impl Generator {
             selected.call = [Call::Sync, Call::Rename][self.point_count % 2];
             self.point_count += 1;
             if self.rng.random_ratio(1, 4) {
-                (selected.error, selected.after, kill.delay) = (Some(CallError::NoSpace), false, wait);
+                selected.error = Some(CallError::NoSpace);
+                selected.after = false;
+                kill.delay = wait;
             }
         }
         self.script.extend([cut, point, kill]);
@@ -257,7 +264,8 @@ impl Generator {
 /// Makes a connection fault affect all connections of its targets in the given way.
 fn select_all_connections(fault: &mut ScheduledFault, mode: ConnectionMode) {
     if let Some(connection) = &mut fault.connection {
-        (connection.mode, connection.which) = (mode, WhichConnection::All);
+        connection.mode = mode;
+        connection.which = WhichConnection::All;
     }
 }
 

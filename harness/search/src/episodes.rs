@@ -68,7 +68,10 @@ impl Planner {
             generator.kind_sets.retain(has_kills);
         }
         self.select_kinds(&mut generator, &rare, cluster.has_costly_restarts && !wants_crashes);
-        let (mut script, mut number, mut total, mut empty) = (Vec::new(), NonZeroU32::MIN, Nanos::ZERO, 0);
+        let mut script = Vec::new();
+        let mut number = NonZeroU32::MIN;
+        let mut total = Nanos::ZERO;
+        let mut empty = 0;
         while (script.is_empty() || total < cluster.duration) && empty < MAX_EMPTY_PATTERNS {
             // Each pattern has its turn before an episode is repeated.
             let is_repeated = generator.rng.random_ratio(1, 8) && self.new_episodes >= EPISODE_PATTERNS.len();
@@ -82,11 +85,13 @@ impl Planner {
             };
             faults.iter_mut().for_each(|fault| fault.episode = Some(number));
             script.extend(faults);
-            (number, empty) = (number.saturating_add(1), 0);
+            number = number.saturating_add(1);
+            empty = 0;
             total += end + scale(generator.timers.timeout, 0.5);
         }
         for mut fault in unconditional_copies(&mut generator, &script) {
-            (fault.episode, number) = (Some(number), number.saturating_add(1));
+            fault.episode = Some(number);
+            number = number.saturating_add(1);
             script.push(fault);
         }
         Ok(Plan {
@@ -139,7 +144,8 @@ impl Planner {
             self.new_episodes += 1;
             next_of_round(&mut self.unused_patterns, EPISODE_PATTERNS, &mut generator.rng)
         };
-        let (timers, is_brief) = (generator.timers, generator.rng.random_ratio(5, 6));
+        let timers = generator.timers;
+        let is_brief = generator.rng.random_ratio(5, 6);
         let select = |generator: &mut Generator| {
             // A fault of the servers can also matter because it outlasts the sessions of their clients.
             if generator.rng.random_bool(0.5) {

@@ -224,7 +224,9 @@ impl Generator {
             }
             fault = self.sampler.sample_fault(kind);
         }
-        (fault.at, fault.lasting, fault.seed) = (at, lasting, Some(self.rng.random_range(1..10_000)));
+        fault.at = at;
+        fault.lasting = lasting;
+        fault.seed = Some(self.rng.random_range(1..10_000));
         self.retarget(fault, targets)
     }
 

@@ -66,7 +66,8 @@ impl Generator {
         }
         let before = script.partition_point(|fault| fault.at <= moment.at);
         let index = before.saturating_sub(self.rng.random_range(1..=4));
-        let (short, any) = (self.timers.short(&mut self.rng), self.timers.any(&mut self.rng));
+        let short = self.timers.short(&mut self.rng);
+        let any = self.timers.any(&mut self.rng);
         let fault = &mut script[index];
         match mutation {
             Mutation::Move if self.rng.random_bool(0.5) => fault.at = fault.at - short,

@@ -253,7 +253,8 @@ impl<'a> Observer<'a> {
         };
         self.apply_leadership(event, moment);
         self.update(event.killed_or_exited_hosts(), |state| {
-            (state.role, state.replaced_at) = (None, None)
+            state.role = None;
+            state.replaced_at = None;
         });
         if let Some((trigger, [host, ..])) = trigger {
             self.latest.insert(trigger, (event.time, *host));
@@ -272,10 +273,10 @@ impl<'a> Observer<'a> {
     /// sequence and the time of its first occurrence.
     pub fn add_message_patterns(&mut self, patterns: &[(u16, Nanos)]) {
         for (pattern, time) in patterns {
-            let (at, trigger) = (self.elapsed(*time), None);
+            let at = self.elapsed(*time);
             self.result
                 .states
-                .insert(mix(1, u64::from(*pattern)), Moment { at, trigger });
+                .insert(mix(1, u64::from(*pattern)), Moment { at, trigger: None });
         }
     }
 
@@ -291,10 +292,10 @@ impl<'a> Observer<'a> {
         let mut findings: Vec<Finding> = Vec::new();
         for verdict in verdicts {
             for equal in verdict.anomalies.chunk_by(|a, b| a.severity == b.severity) {
-                let (first, checker) = (&equal[0], verdict.checker.clone());
+                let first = &equal[0];
                 let kind = FindingKind {
                     severity: first.severity,
-                    checker,
+                    checker: verdict.checker.clone(),
                     brief: first.severity == Severity::Hazard && first.is_brief_overlap(),
                 };
                 if self.was_overloaded
@@ -317,7 +318,8 @@ impl<'a> Observer<'a> {
             let mut measurements = verdicts.iter().flat_map(|verdict| &verdict.measurements);
             let longest = measurements.find(|measurement| measurement.name == name);
             if let Some((longest, bound)) = longest.zip(self.header.guarantee_time_bound(guarantee)) {
-                let (at, trigger) = (Nanos::ZERO, None);
+                let at = Nanos::ZERO;
+                let trigger = None;
                 let value = ((bound.as_secs_f64() - longest.value) * 1e3) as i64;
                 self.margin(margin, value, Moment { at, trigger });
             }
@@ -394,7 +396,9 @@ impl<'a> Observer<'a> {
                     state.replaced_at.get_or_insert(event.time);
                 }
                 self.update(&[host], |state| {
-                    (state.role, state.epoch, state.replaced_at) = (Some(Role::Leader), epoch.0, None);
+                    state.role = Some(Role::Leader);
+                    state.epoch = epoch.0;
+                    state.replaced_at = None;
                 });
                 if self.highest_epoch > 0 {
                     self.margin(
@@ -409,7 +413,8 @@ impl<'a> Observer<'a> {
             Body::Deposed { host, .. } => {
                 let replaced_at = self.hosts.get(&host).and_then(|state| state.replaced_at);
                 self.update(&[host], |state| {
-                    (state.role, state.replaced_at) = (Some(Role::Follower), None)
+                    state.role = Some(Role::Follower);
+                    state.replaced_at = None;
                 });
                 (Margin::ReignGap, replaced_at.map(|time| -millis_since(time)))
             }
@@ -447,7 +452,8 @@ impl<'a> Observer<'a> {
 
     fn cluster_state(&self) -> u64 {
         let highest = |of: fn(&HostState) -> u64| self.hosts.values().map(of).max().unwrap_or(0);
-        let (epoch, applied) = (highest(|state| state.epoch), highest(|state| state.applied));
+        let epoch = highest(|state| state.epoch);
+        let applied = highest(|state| state.applied);
         let hash = |state: &HostState| {
             let parts = [
                 state.role.map_or(0, |role| role as u64 + 1),

@@ -139,7 +139,8 @@ impl Generator {
     /// Some leaders fail immediately, and the others fail after about one network round trip.
     pub(crate) fn repeated_failover(&mut self, at: Nanos) -> Nanos {
         let kind = self.draw(OUTAGES, &[], at, Nanos::ZERO).fault;
-        let (mut end, rounds) = (at, self.rng.random_range(2..=4));
+        let mut end = at;
+        let rounds = self.rng.random_range(2..=4);
         for round in 0..=rounds {
             let lasting = if round == 0 {
                 self.between(1.8, 2.5)
@@ -166,7 +167,8 @@ impl Generator {
 
     /// The leader is paused. Its successor fails shortly before the pause ends.
     pub(crate) fn returning_leader(&mut self, at: Nanos) -> Nanos {
-        let (absence, lasting) = (self.between(2.5, 3.5), self.between(2.5, 4.0));
+        let absence = self.between(2.5, 3.5);
+        let lasting = self.between(2.5, 4.0);
         self.add(&[Pause], &[Target::Leader], at, absence);
         let start = at + absence - self.short();
         self.add(OUTAGES, &[Target::Leader], start, lasting);
@@ -210,7 +212,8 @@ impl Generator {
         if !self.kinds.iter().any(|kind| kind.needed_operation().is_some()) {
             return self.split_election(at);
         }
-        let (lasting, delay) = (self.between(4.0, 6.0), self.between(0.1, 1.1));
+        let lasting = self.between(4.0, 6.0);
+        let delay = self.between(0.1, 1.1);
         self.add(&[Membership, Resign], &[Target::Leader], at, lasting);
         let other = self.between(1.5, 3.0);
         self.add(&[Partition, Packet], &[], at + delay, other);
@@ -251,7 +254,8 @@ impl Generator {
     /// Leaders fail repeatedly, and some messages are delayed until after the next election.
     pub(crate) fn late_messages(&mut self, at: Nanos) -> Nanos {
         let end = at + self.between(6.0, 10.0);
-        let (delay, punctual) = (self.between(0.9, 4.0).min(MAX_DELAY), self.rng.random_range(40..80));
+        let delay = self.between(0.9, 4.0).min(MAX_DELAY);
+        let punctual = self.rng.random_range(40..80);
         self.late_packets(delay, punctual, at, end - at);
         let mut next = at + self.between(0.9, 2.5);
         while next < end {
@@ -282,12 +286,15 @@ impl Generator {
 
     /// The leader cannot renew its lease. The leader is then paused shortly before the lease ends.
     pub(crate) fn expiring_lease(&mut self, at: Nanos) -> Nanos {
-        let (delay, lasting) = (self.between(0.5, 0.95), self.timers.expired(&mut self.rng));
+        let delay = self.between(0.5, 0.95);
+        let lasting = self.timers.expired(&mut self.rng);
         let cut = self.draw_after(Trigger::Renewed, &[Partition], at, delay + lasting);
         let cut = self.retarget(cut, &[Target::Leader]);
         let mut pause = self.draw(&[Pause], &[Target::Leader], at + delay, lasting);
         if cut.when.is_some() {
-            (pause.at, pause.when, pause.delay) = (at, cut.when.clone(), delay);
+            pause.at = at;
+            pause.when = cut.when.clone();
+            pause.delay = delay;
         }
         self.script.extend([cut, pause]);
         at + delay + lasting
@@ -297,7 +304,8 @@ impl Generator {
     pub(crate) fn overlapping_faults(&mut self, at: Nanos) -> Nanos {
         let mut end = at;
         for _ in 0..self.rng.random_range(2..=5) {
-            let (start, lasting) = (at + self.between(0.0, 2.5), self.timers.any(&mut self.rng));
+            let start = at + self.between(0.0, 2.5);
+            let lasting = self.timers.any(&mut self.rng);
             self.add(&[], &[], start, lasting);
             end = end.max(start + lasting);
         }
@@ -333,7 +341,8 @@ impl Generator {
     /// Makes some followers unavailable, so that they miss writes. As soon as these followers are back, a second fault
     /// hits the leader.
     pub(crate) fn catch_up(&mut self, at: Nanos) -> Nanos {
-        let (absence, lasting) = (self.timers.expired(&mut self.rng), self.between(1.1, 2.5));
+        let absence = self.timers.expired(&mut self.rng);
+        let lasting = self.between(1.1, 2.5);
         let fault = self.draw(OUTAGES, &[Target::NonLeader, Target::Minority], at, absence);
         let trigger = match fault.fault {
             Partition => Trigger::Reconnected,

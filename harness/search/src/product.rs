@@ -137,7 +137,8 @@ impl Product {
         seed: u64,
         mut is_possible: impl FnMut(&ScheduledFault) -> bool,
     ) -> Product {
-        let (mut faults, mut rng) = (Vec::new(), rng_for_label(seed, "product"));
+        let mut faults = Vec::new();
+        let mut rng = rng_for_label(seed, "product");
         let who = WHO
             .iter()
             .filter(|(who, _)| *who != "standbys" || stage.candidates.len() > 2);
@@ -238,7 +239,8 @@ mod tests {
 
     #[test]
     fn each_effective_combination_is_covered_once_before_the_pairs_begin() {
-        let (stage, mut mechanisms) = (Stage::example(), Mechanisms::default());
+        let stage = Stage::example();
+        let mut mechanisms = Mechanisms::default();
         let mut product = Product::new(&stage, 2, 1, |fault| fault.fault != FaultKind::Cpu);
         // 16 faults on 3 choices of candidates, and 10 faults on all and on one of the servers of 2 roles.
         assert_eq!(product.shares(&mechanisms)[0].all, (16 * 3 + 10 * 4) * 3 * 2);

@@ -185,7 +185,8 @@ impl Search {
 
     /// Records only the kinds of anomaly that no earlier run had, and returns them. The run itself is not counted.
     pub fn record_new_findings(&mut self, observation: &Observation) -> Vec<FindingKind> {
-        let (summary, mut new) = (&mut self.summary, Vec::new());
+        let summary = &mut self.summary;
+        let mut new = Vec::new();
         for finding in &observation.findings {
             if summary.findings.iter().all(|group| group.kind != finding.kind) {
                 new.push(finding.kind.clone());
@@ -204,7 +205,8 @@ impl Search {
 /// Selects a schedule from the corpus and returns a mutated copy. May also set `seed` to the seed of the original run.
 /// The simulator then repeats the original run up to the first mutated fault.
 fn mutated(generator: &mut Generator, corpus: &mut Corpus, seed: &mut u64) -> Option<Vec<ScheduledFault>> {
-    let (parent, other) = (corpus.select(&mut generator.rng)?, corpus.select(&mut generator.rng)?);
+    let parent = corpus.select(&mut generator.rng)?;
+    let other = corpus.select(&mut generator.rng)?;
     let moment = *parent.moments.choose(&mut generator.rng)?;
     let mut script = parent.script;
     for _ in 0..generator.rng.random_range(1..=4) {

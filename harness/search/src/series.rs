@@ -29,7 +29,8 @@ pub fn episode_ends(script: &[ScheduledFault], turns: usize) -> Vec<Nanos> {
 /// Returns the number of the first new episode.
 pub fn append(script: &mut Vec<ScheduledFault>, parts: Vec<Vec<ScheduledFault>>, rng: &mut Rng) -> u32 {
     let before = script.last().and_then(|fault| fault.episode).map_or(0, NonZeroU32::get);
-    let (mut added, mut shift) = (Vec::new(), Nanos::ZERO);
+    let mut added = Vec::new();
+    let mut shift = Nanos::ZERO;
     for mut part in parts {
         let Some(start) = part.iter().map(|fault| fault.at).min() else {
             continue;
@@ -61,7 +62,8 @@ mod tests {
             episode: NonZeroU32::new(1),
             ..ScheduledFault::new(kind, Nanos::secs(at), Nanos::secs(10))
         };
-        let (mut script, mut rng) = (Vec::new(), splitbrain_core::seed::rng_for_label(1, ""));
+        let mut script = Vec::new();
+        let mut rng = splitbrain_core::seed::rng_for_label(1, "");
         for number in 1..50 {
             let parts = vec![vec![fault(FaultKind::Pause, 1)], vec![fault(FaultKind::Kill, 30)]];
             assert_eq!(append(&mut script, parts, &mut rng), number);

@@ -233,10 +233,12 @@ impl Shrinker<'_> {
     /// Repeats a plan until its reproduction rate reaches the required minimum, or can no longer reach that minimum.
     fn passes_test(&mut self, plan: Plan) -> bool {
         let reaches = |rate: ReproductionRate| rate.confidence_interval().0 >= self.settings.min_rate;
-        let (mut rate, mut example) = (ReproductionRate::default(), None);
+        let mut rate = ReproductionRate::default();
+        let mut example = None;
         while !self.rejected.contains(&plan) {
             let (runs, found) = self.reproductions(&vec![plan.clone(); STEP as usize]);
-            (rate.hits, rate.runs) = (rate.hits + found.len() as u32, rate.runs + runs);
+            rate.hits = rate.hits + found.len() as u32;
+            rate.runs = rate.runs + runs;
             example = found.into_iter().next().or(example);
             if let Some((plan, observation)) = example.take_if(|_| runs == STEP && reaches(rate)) {
                 self.accept(plan, observation);
@@ -285,7 +287,8 @@ impl Shrinker<'_> {
         plan.script.clone_from(&observation.script);
         let finding = observation.finding_of_kind(&self.settings.kind);
         self.best.finding = finding.expect("the run has the anomaly").clone();
-        (self.best.plan, self.best.observation) = (plan, observation);
+        self.best.plan = plan;
+        self.best.observation = observation;
     }
 
     fn with_new_seed(&mut self, plan: &Plan) -> Plan {
@@ -296,7 +299,8 @@ impl Shrinker<'_> {
     /// Measures the reproduction rates with the remaining runs.
     fn measure(mut self) -> ShrinkResult {
         self.limit = self.settings.max_runs;
-        let (left, mut variants) = (self.limit - self.runs, self.best.removals(1));
+        let left = self.limit - self.runs;
+        let mut variants = self.best.removals(1);
         if left / (variants.len() as u32 + 1) < STEP {
             variants.clear();
         }

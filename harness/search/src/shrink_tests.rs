@@ -27,12 +27,11 @@ impl Hosts {
         self.runs += 1;
         let mut script = plan.script.clone();
         for (id, fault) in (1..).zip(&mut script) {
-            let (at, hosts, description) = (fault.at, Vec::new(), String::new());
             fault.injected = Some(Injection {
                 id,
-                at,
-                hosts,
-                description,
+                at: fault.at,
+                hosts: Vec::new(),
+                description: String::new(),
             });
         }
         let find = |kind| script.iter().find(|fault| fault.fault == kind);

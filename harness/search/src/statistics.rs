@@ -20,7 +20,8 @@ impl ReproductionRate {
         if self.runs == 0 {
             return (0.0, 1.0);
         }
-        let (hits, runs) = (f64::from(self.hits), f64::from(self.runs));
+        let hits = f64::from(self.hits);
+        let runs = f64::from(self.runs);
         let spread = Z * (hits * (runs - hits) / runs + Z * Z / 4.0).sqrt();
         let bound = |spread: f64| ((hits + Z * Z / 2.0 + spread) / (runs + Z * Z)).clamp(0.0, 1.0);
         (bound(-spread), bound(spread))
@@ -31,7 +32,10 @@ impl ReproductionRate {
 impl fmt::Display for ReproductionRate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (low, high) = self.confidence_interval();
-        let (hits, runs, low, high) = (self.hits, self.runs, low * 100.0, high * 100.0);
+        let hits = self.hits;
+        let runs = self.runs;
+        let low = low * 100.0;
+        let high = high * 100.0;
         write!(f, "{hits} of {runs} runs (95 % interval: {low:.0} % to {high:.0} %)")
     }
 }
@@ -53,7 +57,8 @@ pub fn median(sample: &[u64]) -> f64 {
 /// ties and continuity. Each sample should have at least about 10 values.
 pub fn mann_whitney(a: &[u64], b: &[u64]) -> f64 {
     let wins = |x: &u64| b.iter().map(|y| f64::from(x.cmp(y) as i8 + 1) / 2.0).sum::<f64>();
-    let (pairs, n) = ((a.len() * b.len()) as f64, (a.len() + b.len()) as f64);
+    let pairs = (a.len() * b.len()) as f64;
+    let n = (a.len() + b.len()) as f64;
     let distance = (a.iter().map(wins).sum::<f64>() - pairs / 2.0).abs() - 0.5;
     if distance <= 0.0 {
         return 1.0;

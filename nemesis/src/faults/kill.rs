@@ -49,7 +49,8 @@ impl Fault for Kill {
         let of_units = units.map(|units| arguments.signal(units.process(arguments.process), ProcessSignal::Kill));
         let mut effect = kill(FaultKind::Kill, what, arguments, UnsyncedWrites::Kept);
         if let Some(actions) = of_units {
-            ((effect.injection, effect.healing), effect.silences) = (actions, false);
+            (effect.injection, effect.healing) = actions;
+            effect.silences = false;
             return Some(effect);
         }
         if self.upgrade {
@@ -59,8 +60,15 @@ impl Fault for Kill {
             effect.healing.push(step(Reconfiguration::Await));
         }
         if let Some(process) = process {
-            let (hosts, signal) = (effect.targets.clone(), ProcessSignal::Kill);
-            let host_kill = std::mem::replace(&mut effect.injection, Action::Signal { hosts, process, signal });
+            let hosts = effect.targets.clone();
+            let host_kill = std::mem::replace(
+                &mut effect.injection,
+                Action::Signal {
+                    hosts,
+                    process,
+                    signal: ProcessSignal::Kill,
+                },
+            );
             effect.healing.insert(0, host_kill);
             effect.silences = false;
         }

@@ -30,7 +30,8 @@ impl Fault for Membership {
         let step = |step| Action::Reconfigure { host, step };
         // The numbers of the changes increase during the run.
         let change = 2 * arguments.ledger.peek_number();
-        let (hosts, unsynced) = (vec![host], UnsyncedWrites::Kept);
+        let hosts = vec![host];
+        let unsynced = UnsyncedWrites::Kept;
         Some(OpenEffect {
             kind: FaultKind::Membership,
             what: format!("remove and replace {}", arguments.names()),

@@ -304,7 +304,8 @@ fn on_real_hosts(platform: Platform, mechanism: &'static str) -> InjectionSuppor
 
 /// Creates the actions that inject and heal an impairment of the targets.
 fn impair(what: String, arguments: &FaultArguments, impairment: Impairment) -> OpenEffect {
-    let (hosts, fault) = (|| arguments.targets.clone(), arguments.ledger.peek_number());
+    let hosts = || arguments.targets.clone();
+    let fault = arguments.ledger.peek_number();
     OpenEffect {
         kind: impairment.kind(),
         what,

@@ -55,7 +55,8 @@ impl Fault for Packet {
         if links.is_empty() {
             return None;
         }
-        let (links, shape) = (LinkSet::from(links), self.0);
+        let links = LinkSet::from(links);
+        let shape = self.0;
         Some(OpenEffect {
             kind: FaultKind::Packet,
             what: format!("packet links of {}: {}", arguments.names(), describe(shape)),

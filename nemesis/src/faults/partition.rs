@@ -73,7 +73,8 @@ fn named_side(script: &ScheduledFault) -> Option<&[Name]> {
 /// Returns an error if the partition cannot do what the keys `cut` and `hosts` say.
 pub(crate) fn check_named_hosts(script: &ScheduledFault, topology: &Topology) -> Result<(), String> {
     if script.cut().is_some() {
-        let (uses, scope) = (StandIns::of(script, topology), scope(PartitionShape::SingleLink));
+        let uses = StandIns::of(script, topology);
+        let scope = scope(PartitionShape::SingleLink);
         for (is_used, target) in [(uses.leader, Target::Leader), (uses.standby, Target::Standby)] {
             is_used.then(|| scope.check_target(topology, &target)).transpose()?;
         }
@@ -242,7 +243,9 @@ fn scope(partition_shape: PartitionShape) -> FaultScope {
 }
 
 fn cut(partition_shape: PartitionShape, names_side: bool, arguments: &mut FaultArguments) -> Cut {
-    let (targets, topology, rng) = (arguments.targets.clone(), arguments.topology, &mut *arguments.rng);
+    let targets = arguments.targets.clone();
+    let topology = arguments.topology;
+    let rng = &mut *arguments.rng;
     let peers = topology.peers();
     let others: Vec<Name> = peers.iter().copied().filter(|name| !targets.contains(name)).collect();
     let order = partition_shapes::order(&peers, &targets, rng);

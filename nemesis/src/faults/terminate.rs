@@ -39,7 +39,8 @@ impl Fault for Terminate {
     }
 
     fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
-        let (grace, hosts) = (self.grace.unwrap_or(DEFAULT_GRACE), || arguments.targets.clone());
+        let grace = self.grace.unwrap_or(DEFAULT_GRACE);
+        let hosts = || arguments.targets.clone();
         if let Some(unit) = arguments
             .topology
             .units

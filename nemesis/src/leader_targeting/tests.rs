@@ -94,12 +94,11 @@ fn a_key_selects_its_own_leader_and_a_run_without_keys_refuses_it() {
     plan.deploy.keys = Some(splitbrain_core::deploy::KeyList::Count(std::num::NonZeroU32::MIN));
     let mut leaders = LeaderTargeting::new(&plan).unwrap();
     for (host, key, epoch) in [("n1", "0", 9), ("n2", "b", 2), ("n3", "b", 1)] {
-        let (key, epoch, token, reign) = (key.to_string(), Epoch(epoch), None, Reign(1));
         let elected = splitbrain_core::UnsolicitedEvent::KeyElected {
-            key,
-            epoch,
-            token,
-            reign,
+            key: key.to_string(),
+            epoch: Epoch(epoch),
+            token: None,
+            reign: Reign(1),
         };
         leaders.notify(&Event {
             index: 0,
@@ -206,8 +205,15 @@ fn a_leadership_that_ended_or_was_replaced_has_moved() {
 #[test]
 fn a_process_exit_caused_by_the_fault_is_a_hit() {
     let exited = || {
-        let (host, how) = (name("n1"), "member: exit status 1".to_string());
-        event(Kind::Info, Body::Exited { host, how, crash: true })
+        let host = name("n1");
+        event(
+            Kind::Info,
+            Body::Exited {
+                host,
+                how: "member: exit status 1".to_string(),
+                crash: true,
+            },
+        )
     };
     let injection = |full| {
         let disk = Disk {
@@ -260,7 +266,8 @@ fn the_claim_with_the_highest_epoch_wins() {
 
 #[test]
 fn a_leader_that_has_not_answered_yet_is_no_standby() {
-    let (mut leaders, all) = (LeaderTargeting::default(), [name("n1"), name("n2"), name("n3")]);
+    let mut leaders = LeaderTargeting::default();
+    let all = [name("n1"), name("n2"), name("n3")];
     leaders.notify(&answer("n1", Some((1, 1))));
     for _ in 0..2 {
         leaders.reset();
@@ -280,10 +287,14 @@ fn of_program(elected: Option<&str>, job: Option<&str>) -> LeaderTargeting {
 
 #[test]
 fn the_leader_of_a_pool_has_run_the_last_job_and_all_others_stand_by() {
-    let (mut leaders, hosts) = (of_program(None, Some("(?P<key>.)")), ["n1", "n2", "n3"].map(name));
+    let mut leaders = of_program(None, Some("(?P<key>.)"));
+    let hosts = ["n1", "n2", "n3"].map(name);
     for (index, host) in (1..).zip(["n3", "n1", "n2"]) {
-        let (key, line) = (index.to_string(), String::new());
-        let job = splitbrain_core::UnsolicitedEvent::Job { key, line }.into_body(name(host));
+        let job = splitbrain_core::UnsolicitedEvent::Job {
+            key: index.to_string(),
+            line: String::new(),
+        }
+        .into_body(name(host));
         leaders.notify(&Event {
             index,
             ..event(Kind::Info, job)
@@ -300,7 +311,8 @@ fn work_replaces_an_answer_if_it_is_the_only_signal() {
     for (elected_line, target) in [(None, Some(name("n2"))), (Some("won"), None)] {
         let mut plan = Plan::new("candidate", splitbrain_core::Environment::Local);
         let observe = plan.deploy.candidate.observe.get_or_insert_default();
-        (observe.elected, observe.work) = (elected_line.map(String::from), Some("sent".into()));
+        observe.elected = elected_line.map(String::from);
+        observe.work = Some("sent".into());
         let mut leaders = LeaderTargeting::new(&plan).unwrap();
         leaders.notify(&elected("n2", 0, 1));
         leaders.reset();

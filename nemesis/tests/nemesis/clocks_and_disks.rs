@@ -80,7 +80,8 @@ fn disk_faults_are_described_and_healed() {
         assert_eq!(did, want, "{what}");
     };
     let sync_delay = Nanos::millis(200);
-    let (full, sync_fail_ppm) = (true, 500_000);
+    let full = true;
+    let sync_fail_ppm = 500_000;
     check(
         Disk {
             sync_delay,
@@ -254,7 +255,8 @@ fn a_written_fault_stops_a_host_during_its_clock_fault_and_in_the_replay() {
         for target in [Target::Leader, Target::Host(name("n1"))] {
             let mut clock = scripted(5, FaultKind::Clock, None, Some(Target::Leader));
             let mut stop = scripted(6, kind, None, Some(target.clone()));
-            (clock.lasting, stop.lasting) = (Nanos::secs(2), Nanos::secs(4));
+            clock.lasting = Nanos::secs(2);
+            stop.lasting = Nanos::secs(4);
             let (first, recorded) = steps(vec![clock, stop]);
             let expected = [FaultKind::Clock, kind, FaultKind::Clock].map(|kind| (kind, vec![name("n1")]));
             assert_eq!(first, expected, "{target}");

@@ -212,7 +212,8 @@ fn invalid_packet_faults_are_refused() {
             "{want}: {why}"
         );
     };
-    let (delay, over) = (Nanos::secs(50), 1_000_001);
+    let delay = Nanos::secs(50);
+    let over = 1_000_001;
     check(clean, "packets has no effect");
     check(
         TrafficShape {
@@ -310,7 +311,8 @@ fn invalid_clock_and_disk_faults_are_refused() {
         change(&mut plan.script[0]);
         assert_eq!(error(&plan, &members(3)), format!("script fault 1: {want}"));
     };
-    let (clock, disk) = (FaultKind::Clock, FaultKind::Disk);
+    let clock = FaultKind::Clock;
+    let disk = FaultKind::Disk;
     check(
         clock,
         |f| f.clock = Some(Skew::default()),

@@ -188,7 +188,9 @@ impl Rig {
             let host = asked[self.rng.random_range(0..asked.len())];
             self.leader = Some(host);
             self.epoch += 1;
-            let (epoch, token, reign) = (Epoch(self.epoch), Some(Token(self.epoch)), Reign(self.epoch));
+            let epoch = Epoch(self.epoch);
+            let token = Some(Token(self.epoch));
+            let reign = Reign(self.epoch);
             self.record(
                 Process::Host(host),
                 Kind::Info,
@@ -236,8 +238,14 @@ impl Rig {
                 );
                 let takes = Nanos(self.rng.random_range(100_000..=2_000_000));
                 if self.behaviour.noise {
-                    let (process, lane) = (0, ClientKind::Observe);
-                    self.later(Nanos(1), Due::TimeOut { process, host, lane });
+                    self.later(
+                        Nanos(1),
+                        Due::TimeOut {
+                            process: 0,
+                            host,
+                            lane: ClientKind::Observe,
+                        },
+                    );
                 }
                 if self.paused.contains(&host) || self.dead.contains(&host) {
                     self.later(Nanos::secs(2), Due::TimeOut { process, host, lane });
@@ -349,7 +357,8 @@ impl Rig {
 
     /// Returns `true` if a fault currently affects the processes, clocks or disk of this host.
     fn is_affected(&self, host: Name) -> bool {
-        let (dead, paused) = (self.dead.contains(&host), self.paused.contains(&host));
+        let dead = self.dead.contains(&host);
+        let paused = self.paused.contains(&host);
         dead || paused || self.skewed.contains_key(&host) || self.bad.contains_key(&host)
     }
 

@@ -285,14 +285,16 @@ fn answers_change_the_targets_and_not_the_times() {
         };
         (lines.iter().filter_map(whole).collect::<Vec<_>>(), lines)
     };
-    let (a, b) = (times("n1"), times("n2"));
+    let a = times("n1");
+    let b = times("n2");
     assert_eq!(a.0, b.0);
     assert_ne!(a.1, b.1);
 }
 
 #[test]
 fn half_of_the_faults_target_the_leader_and_most_hit() {
-    let (mut struck, mut aimed) = (0, BTreeMap::new());
+    let mut struck = 0;
+    let mut aimed = BTreeMap::new();
     for seed in 0..20 {
         let behaviour = Behaviour {
             reign: Nanos::secs(2),
@@ -426,7 +428,8 @@ fn each_kind_is_injected_and_the_first_fault_targets_the_leader() {
 #[test]
 fn a_run_on_hosts_that_is_shorter_than_the_time_between_its_faults_has_one() {
     let mut plan = plan(&[FaultKind::Kill]);
-    (plan.time_limit, plan.faults.every) = (Nanos::secs(60), Nanos::secs(156));
+    plan.time_limit = Nanos::secs(60);
+    plan.faults.every = Nanos::secs(156);
     let times = |plan: &_| {
         let nemesis = Rig::new(plan, 1, &members(5), Behaviour::default()).nemesis;
         Vec::from_iter(nemesis.into_planned_faults().map(|fault| fault.at))

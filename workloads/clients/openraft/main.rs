@@ -42,7 +42,8 @@ fn main() {
         .build()
         .unwrap();
     let raft = runtime.block_on(async {
-        let (config, log) = (Arc::new(config.validate().unwrap()), storage::Log::open());
+        let config = Arc::new(config.validate().unwrap());
+        let log = storage::Log::open();
         let raft = Raft::new(id, config, Peer::default(), log, storage::Register::default());
         let raft = raft.await.unwrap();
         let listener = TcpListener::bind(addresses[id as usize - 1]).await.unwrap();
@@ -53,7 +54,8 @@ fn main() {
         tokio::spawn(accept(listener, raft.clone()));
         raft
     });
-    let (handle, metrics) = (runtime.handle().clone(), raft.metrics());
+    let handle = runtime.handle().clone();
+    let metrics = raft.metrics();
     std::thread::spawn(move || runtime.block_on(report_leadership(metrics)));
     candidate::serve(|command| {
         let write = async { tokio::time::timeout(Duration::from_secs(1), raft.client_write(command)).await };
@@ -75,7 +77,8 @@ async fn report_leadership(mut metrics: tokio::sync::watch::Receiver<openraft::R
 
 async fn accept(listener: TcpListener, raft: Raft<Types>) {
     loop {
-        let ((mut stream, _), raft) = (listener.accept().await.unwrap(), raft.clone());
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let raft = raft.clone();
         tokio::spawn(async move {
             let reply = match receive(&mut stream).await? {
                 Request::Append(request) => serde_json::to_vec(&raft.append_entries(request).await.unwrap()),

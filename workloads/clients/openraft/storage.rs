@@ -40,7 +40,8 @@ impl LogContent {
 
 impl Log {
     pub fn open() -> Log {
-        let ((journal, records), mut content) = (Journal::open(), LogContent::default());
+        let (journal, records) = Journal::open();
+        let mut content = LogContent::default();
         records.into_iter().for_each(|record| content.apply(record));
         Log(Arc::new(Mutex::new((journal, content))))
     }

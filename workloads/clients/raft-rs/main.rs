@@ -46,7 +46,8 @@ fn main() {
     };
     let socket = UdpSocket::bind(addresses[id as usize - 1]).unwrap();
     let (inputs, queue) = channel();
-    let (receiving, messages) = (socket.try_clone().unwrap(), inputs.clone());
+    let receiving = socket.try_clone().unwrap();
+    let messages = inputs.clone();
     std::thread::spawn(move || {
         let mut buffer = [0; 65536];
         loop {

@@ -91,7 +91,8 @@ fn server_of(
     ends: Option<(IpAddr, IpAddr)>,
     own_name: &str,
 ) -> Option<Name> {
-    let ((local, remote), servers) = (ends?, &settings.servers);
+    let (local, remote) = ends?;
+    let servers = &settings.servers;
     // Behind a pool on its own host, a server sees only the loopback address.
     let identity = identity.filter(|text| !text.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()));
     let word = identity.map_or_else(|| remote.to_string(), str::to_string);

@@ -76,7 +76,8 @@ impl Clients {
         connector: impl Fn(&Address) -> Result<Box<dyn Connector>, InvalidClient>,
         send: impl Fn(UnsolicitedEvent) + 'static,
     ) -> Result<Clients, InvalidClient> {
-        let (settings, recorder) = (Rc::new(settings), Rc::new(Recorder::new(Box::new(send))));
+        let settings = Rc::new(settings);
+        let recorder = Rc::new(Recorder::new(Box::new(send)));
         let connections = settings.client.connections.map_or(1, |count| usize::from(count.get()));
         let writes = [
             (OperationKind::Add, settings.uses_set),
@@ -93,7 +94,8 @@ impl Clients {
         // The time of the start distinguishes the clients of a restarted host, which may have lost its files.
         let start = 1 + read_clock(libc::CLOCK_REALTIME) / 100_000 % (MAX_CLIENTS / (per_host * hosts) - 1);
         let mut numbers = (start * hosts + position) * per_host..;
-        let (mut workers, mut readers) = (Vec::new(), Vec::new());
+        let mut workers = Vec::new();
+        let mut readers = Vec::new();
         for (n, address) in (0..).zip(&settings.addresses) {
             readers.push(Reader {
                 client: Client::new(&settings, address, connector(address)?, 0.0),
@@ -116,7 +118,8 @@ impl Clients {
             }
         }
         let mut started = ClientsStarted::default();
-        (started.data, started.clients) = (settings.data.clone(), workers.iter().map(|it| it.number).collect());
+        started.data = settings.data.clone();
+        started.clients = workers.iter().map(|it| it.number).collect();
         (recorder.send)(UnsolicitedEvent::Clients(started));
         let is_stopping = Rc::new(Cell::new(false));
         let work = spawn_local(run_all(
@@ -172,7 +175,8 @@ impl Clients {
     /// Reads the set from each address of this host, and reports the contents.
     pub async fn scan(&self) -> Outcome {
         let start = || {
-            let (mut readers, recorder) = (self.readers.take(), self.recorder.clone());
+            let mut readers = self.readers.take();
+            let recorder = self.recorder.clone();
             spawn_local(async move {
                 let reads = readers.iter_mut().filter(|it| it.is_read_here).map(|it| {
                     final_read::report(
@@ -200,7 +204,8 @@ impl Clients {
         } else if !self.await_readers().await {
             return Outcome::Info("the read still runs".into());
         }
-        let (mut readers, is_removed) = (self.readers.take(), Cell::new(false));
+        let mut readers = self.readers.take();
+        let is_removed = Cell::new(false);
         let removals = readers.iter_mut().filter(|it| it.is_read_here).map(async |it| {
             let has_worked = final_read::write_somewhere(&mut it.client, || Request::Remove).await;
             is_removed.set(is_removed.get() || has_worked);

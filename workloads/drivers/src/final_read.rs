@@ -46,22 +46,23 @@ pub(crate) async fn report(
     mut next_probe: impl FnMut() -> u64,
     recorder: &Recorder,
 ) {
-    let (mut part, mut probe) = (ContentsPart::default(), 0);
+    let mut part = ContentsPart::default();
+    let mut probe = 0;
     let write = || {
         probe = FIRST_PROBE + next_probe();
         Request::Add(probe)
     };
     part.writable = write_somewhere(client, write).await;
-    (part.address, part.began) = (address, recorder.now());
+    part.address = address;
+    part.began = recorder.now();
     let result = read_with(client, part.writable.then_some(probe)).await;
-    (part.server, part.error) = (client.server, result.as_ref().err().map(shortened));
+    part.server = client.server;
+    part.error = result.as_ref().err().map(shortened);
     let ranges = to_ranges(result.unwrap_or_default());
     let mut rest = &ranges[..];
     loop {
-        (part.ranges, part.more) = (
-            rest[..rest.len().min(RANGES_PER_EVENT)].to_vec(),
-            rest.len() > RANGES_PER_EVENT,
-        );
+        part.ranges = rest[..rest.len().min(RANGES_PER_EVENT)].to_vec();
+        part.more = rest.len() > RANGES_PER_EVENT;
         (recorder.send)(UnsolicitedEvent::Contents(Box::new(part.clone())));
         if !part.more {
             return;

@@ -156,7 +156,8 @@ pub(crate) struct Http {
 impl Connector for Http {
     fn connect(&self, attempt: usize) -> Pending<'_, Box<dyn Connection>> {
         Box::pin(async move {
-            let (url, host) = (&self.url, self.url.host(attempt));
+            let url = &self.url;
+            let host = self.url.host(attempt);
             let link = Link::open(host, (url.tls == Tls::Required).then(|| url.trust())).await?;
             let authorization = url.password.as_ref().map(|password| match &url.user {
                 Some(user) => format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))),
@@ -219,7 +220,8 @@ impl Connection for Session {
                     .insert(AUTHORIZATION, authorization.parse().map_err(broken)?);
             }
             let response = self.link.send(message).await?;
-            let (status, body) = (response.status, response.bytes().await?);
+            let status = response.status;
+            let body = response.bytes().await?;
             self.templates
                 .interpret(request, status, &String::from_utf8_lossy(&body))
         })
@@ -269,8 +271,11 @@ mod tests {
 
     #[test]
     fn only_the_pattern_makes_a_failed_write_certain() {
-        let rules =
-            templates(|it| (it.rejected, it.acknowledged) = (Some("not leader".into()), Some("done".into()))).unwrap();
+        let rules = templates(|it| {
+            it.rejected = Some("not leader".into());
+            it.acknowledged = Some("done".into());
+        })
+        .unwrap();
         let outcome = |status, body| {
             rules
                 .interpret(Request::Add(1), status, body)
@@ -292,7 +297,11 @@ mod tests {
         assert_eq!(plain.interpret(Request::ReadAll, 200, "[1, \"2\"]\n"), Ok(vec![1, 2]));
         assert!(plain.interpret(Request::ReadAll, 200, r#"{"count":2}"#).is_err());
         assert!(plain.interpret(Request::Get, 404, "").is_err());
-        let coded = templates(|it| (it.values, it.base64) = (Some(r#""v":"(.*?)""#.into()), Some(true))).unwrap();
+        let coded = templates(|it| {
+            it.values = Some(r#""v":"(.*?)""#.into());
+            it.base64 = Some(true);
+        })
+        .unwrap();
         assert_eq!(
             coded.interpret(Request::Get, 200, r#"{"n":5,"v":"NDI="}"#),
             Ok(vec![42])

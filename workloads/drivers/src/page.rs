@@ -34,9 +34,11 @@ impl PageRequest<'_> {
 
     async fn exchange(&self, max_bytes: usize) -> Result<(u16, String), Failure> {
         let mut client = HttpClient::default();
-        (client.token, client.authority) = (self.token.map(str::to_string), self.authority.map(str::to_string));
+        client.token = self.token.map(str::to_string);
+        client.authority = self.authority.map(str::to_string);
         let response = (client.send(self.post.map_or("GET", |_| "POST"), self.url, self.post)).await?;
-        let (status, body) = (response.status, response.bytes_up_to(max_bytes).await?);
+        let status = response.status;
+        let body = response.bytes_up_to(max_bytes).await?;
         Ok((status, String::from_utf8_lossy(&body).into_owned()))
     }
 }

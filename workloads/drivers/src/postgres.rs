@@ -88,7 +88,8 @@ impl Session {
     }
 
     async fn log_in(stream: Stream, ends: Ends, url: &Url) -> Result<Session, Failure> {
-        let (mut config, user) = (Config::new(), url.user.as_deref().unwrap_or("postgres"));
+        let mut config = Config::new();
+        let user = url.user.as_deref().unwrap_or("postgres");
         config
             .user(user)
             .ssl_mode(SslMode::Disable)

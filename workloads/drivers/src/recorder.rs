@@ -60,7 +60,8 @@ impl Recorder {
 
     pub fn note_request(&self) {
         let batch = &mut self.pending.borrow_mut().0;
-        (batch.asked, batch.asked_at) = (batch.asked + 1, self.now());
+        batch.asked = batch.asked + 1;
+        batch.asked_at = self.now();
     }
 
     pub fn was_asked(&self) -> bool {
@@ -68,7 +69,8 @@ impl Recorder {
     }
 
     pub fn record(&self, operation: Completed) {
-        let (end, error) = (self.now(), operation.failure.map(shortened));
+        let end = self.now();
+        let error = operation.failure.map(shortened);
         let mut pending = self.pending.borrow_mut();
         let (batch, bytes) = &mut *pending;
         // Only the newest group of a client may grow, so that its operations stay in order.
@@ -78,7 +80,9 @@ impl Recorder {
             // JSON needs six bytes for a control character.
             *bytes += GROUP_BYTES + error.as_ref().map_or(0, |error| error.len() * 6);
             let mut group = OperationGroup::default();
-            (group.client, group.server, group.error) = (operation.client, operation.server, error);
+            group.client = operation.client;
+            group.server = operation.server;
+            group.error = error;
             batch.groups.push(group);
             batch.groups.len() - 1
         });
@@ -107,7 +111,8 @@ impl Recorder {
         if is_last || !next.groups.is_empty() {
             let mut batch = std::mem::take(next);
             (next.asked, next.asked_at, *bytes) = (batch.asked, batch.asked_at, 0);
-            (batch.sent_at, batch.last) = (self.now(), is_last);
+            batch.sent_at = self.now();
+            batch.last = is_last;
             (self.send)(UnsolicitedEvent::Operations(batch));
         }
     }

@@ -50,7 +50,8 @@ impl ClientSettings {
     /// # Errors
     /// Returns an error if the URL or a template is invalid.
     pub fn connector(&self, address: &Address) -> Result<Box<dyn Connector>, InvalidClient> {
-        let (mut url, data) = (Url::parse(&address.url)?, self.data.clone());
+        let mut url = Url::parse(&address.url)?;
+        let data = self.data.clone();
         url.password = url.password.or(std::env::var(Client::PASSWORD_VARIABLE).ok());
         for host in &mut url.hosts {
             // Not every environment resolves the names of its hosts.

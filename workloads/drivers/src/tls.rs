@@ -30,7 +30,8 @@ fn prepare(stream: Stream, host: &Host, trust: Trust<'_>) -> Result<SslStream<St
             context.cert_store_mut().add_cert(certificate)?;
         }
     }
-    let (mut ssl, ip) = (Ssl::new(&context.build())?, host.name.parse().ok());
+    let mut ssl = Ssl::new(&context.build())?;
+    let ip = host.name.parse().ok();
     if ip.is_none() {
         ssl.set_hostname(&host.name)?;
     }
@@ -59,9 +60,11 @@ mod tests {
 
     /// Returns a certificate for the host `db` that signs itself, and its key.
     fn identity() -> (X509, PKey<Private>) {
-        let (key, mut name) = (PKey::generate_ed25519().unwrap(), X509Name::builder().unwrap());
+        let key = PKey::generate_ed25519().unwrap();
+        let mut name = X509Name::builder().unwrap();
         name.append_entry_by_text("CN", "db").unwrap();
-        let (name, mut made) = (name.build(), X509::builder().unwrap());
+        let name = name.build();
+        let mut made = X509::builder().unwrap();
         made.set_subject_name(&name).unwrap();
         made.set_issuer_name(&name).unwrap();
         made.set_not_before(&Asn1Time::from_unix(0).unwrap()).unwrap();
@@ -73,7 +76,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_mode_verifies_what_it_names() {
-        let ((own, key), other) = (identity(), identity().0);
+        let (own, key) = identity();
+        let other = identity().0;
         let mut context = SslContext::builder(SslMethod::tls_server()).unwrap();
         context.set_certificate(&own).unwrap();
         context.set_private_key(&key).unwrap();

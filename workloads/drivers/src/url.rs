@@ -196,8 +196,10 @@ pub fn take_password(url: &mut String) -> Option<String> {
 
 impl Url {
     pub(crate) fn trust(&self) -> Trust<'_> {
-        let (verify, authorities) = (self.verify, self.authorities.as_deref());
-        Trust { verify, authorities }
+        Trust {
+            verify: self.verify,
+            authorities: self.authorities.as_deref(),
+        }
     }
 
     /// Parses a URL without placeholders.

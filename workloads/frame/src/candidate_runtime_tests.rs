@@ -140,8 +140,14 @@ fn a_leader_continues_from_the_write_that_it_has_read() {
     check(false, |bench| async move {
         bench.lead(5);
         assert_eq!(bench.request(Op::Next).await, value(1));
-        let (token, base) = (Token(5), 1);
-        bench.memory.request(StoreOp::Write { token, base, value: 9 }).await;
+        bench
+            .memory
+            .request(StoreOp::Write {
+                token: Token(5),
+                base: 1,
+                value: 9,
+            })
+            .await;
         assert_eq!(bench.request(Op::Read).await, value(9));
         assert_eq!(bench.request(Op::Next).await, value(10));
     });

@@ -131,7 +131,8 @@ impl LogFile {
         self.read_to_end()?;
         let opened = self.file.as_ref().map(File::metadata).transpose()?;
         if current.is_some() && current != opened.map(|found| found.ino()) {
-            (self.file, self.position) = (open(&self.path).ok(), 0);
+            self.file = open(&self.path).ok();
+            self.position = 0;
             self.last_bytes.clear();
             self.read_to_end()?;
         }

@@ -152,7 +152,8 @@ pub fn cluster_requirements(
                 _ if from.is_replica() && to.is_replica() => peer,
                 _ => &[],
             };
-            let (src, dst) = (from.name, to.name);
+            let src = from.name;
+            let dst = to.name;
             all.connections
                 .extend(ports.iter().map(|port| (Link { src, dst }, *port)));
         }

@@ -101,7 +101,8 @@ async fn serve(
         parser,
         fenced: broadcast::Sender::new(16),
     });
-    let (listener, log) = (TcpListener::bind("127.0.0.1:7200").await?, LogPipe::new(&settings.dir));
+    let listener = TcpListener::bind("127.0.0.1:7200").await?;
+    let log = LogPipe::new(&settings.dir);
     let (forward, others) = mpsc::channel(1);
     let dispatch = async {
         loop {
@@ -129,7 +130,8 @@ async fn serve(
 
 impl Resource {
     async fn answer_agent(self: Rc<Self>, stream: TcpStream) -> Result<()> {
-        let (mut stream, mut line) = (BufReader::new(stream), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut line = String::new();
         stream.read_line(&mut line).await?;
         let code = match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["monitor"] => self.state.get(),
@@ -137,7 +139,8 @@ impl Resource {
             ["promote"] => self.change(PROMOTED),
             ["stop"] => self.change(STOPPED),
             ["reboot" | "off", target] => {
-                let (target, mut fenced) = (target.parse()?, self.fenced.subscribe());
+                let target = target.parse()?;
+                let mut fenced = self.fenced.subscribe();
                 self.writer.write_event(UnsolicitedEvent::FenceRequest { target });
                 while fenced.recv().await? != target {}
                 0

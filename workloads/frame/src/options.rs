@@ -26,7 +26,8 @@ fn check_option_names(plan: &Plan, options: &[(&str, &str)]) -> Result<(), Strin
     let known: Vec<&str> = options.iter().map(|(name, _)| *name).collect();
     match plan.options.keys().find(|name| !known.contains(&name.as_str())) {
         Some(name) => {
-            let (system, known) = (&plan.system, known.join(", "));
+            let system = &plan.system;
+            let known = known.join(", ");
             Err(format!("unknown option '{name}' for {system}: expected one of {known}"))
         }
         None => Ok(()),
@@ -155,7 +156,9 @@ pub fn parse_bool(plan: &Plan, name: &str, default: bool) -> Result<bool, String
 /// # Errors
 /// Returns an error if the program does not exist. The error text explains how to install the program.
 pub fn find_program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, String> {
-    let (path, option, remedy) = (PathBuf::from(need.path(plan)), need.path_option, need.install_hint());
+    let path = PathBuf::from(need.path(plan));
+    let option = need.path_option;
+    let remedy = need.install_hint();
     let is_on_this_machine = match plan.environment {
         Environment::Docker => path.starts_with(download_cache_folder()),
         environment => environment == Environment::Local,

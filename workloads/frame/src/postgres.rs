@@ -108,7 +108,8 @@ impl Postgres {
 
 impl RowStore for Postgres {
     fn new(settings: &ObserverSettings) -> Postgres {
-        let (ip, idle) = (settings.server_ip(), Cell::default());
+        let ip = settings.server_ip();
+        let idle = Cell::default();
         Postgres { ip, idle }
     }
 

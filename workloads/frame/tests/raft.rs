@@ -110,7 +110,8 @@ impl Cluster {
 
     /// Waits until one member leads and all members report it as the leader.
     fn leader(&mut self) -> Name {
-        let (began, names) = (Instant::now(), self.members.keys().copied().collect::<Vec<_>>());
+        let began = Instant::now();
+        let names = self.members.keys().copied().collect::<Vec<_>>();
         while began.elapsed() < LONG {
             let seen: Vec<Status> = names.iter().map(|n| self.observe(*n)).collect();
             let leaders = names.iter().zip(&seen).filter(|(_, s)| s.role == Role::Leader);

@@ -81,11 +81,15 @@ impl Attention {
 
     /// Returns the next request, or the time at which it is due.
     pub(crate) fn next(&mut self, now: Nanos, view: &RunView) -> NextCommand {
-        let (lane, op) = (ClientKind::Observe, Op::Observe);
+        let lane = ClientKind::Observe;
+        let op = Op::Observe;
         let free = self.hosts.iter().filter(|(name, _)| view.can_invoke(**name, lane));
         match free.map(|(name, host)| (self.due(*name, host, view), *name)).min() {
             Some((due, host)) if due <= now => {
-                self.update(host, |it| (it.asked, it.is_outdated) = (now, false));
+                self.update(host, |it| {
+                    it.asked = now;
+                    it.is_outdated = false;
+                });
                 NextCommand::Execute(Command::Invoke { host, lane, op })
             }
             next => NextCommand::Wait(next.map_or(Nanos::MAX, |(due, _)| due)),

@@ -29,7 +29,8 @@ impl Digests {
         let lane = ClientKind::Observe;
         let mut hosts = view.hosts.iter().filter(|host| host.accepts_operations);
         let is_free = |host: &Name| view.ready_hosts.contains(host) && !view.busy_clients.contains(&(*host, lane));
-        let (host, op) = (hosts.rfind(|host| is_free(&host.name))?.name, Op::Digest);
+        let host = hosts.rfind(|host| is_free(&host.name))?.name;
+        let op = Op::Digest;
         self.is_due = false;
         Some(Command::Invoke { host, lane, op })
     }
@@ -51,7 +52,8 @@ impl Digests {
         if now < self.next_at {
             return NextCommand::Wait(self.next_at);
         }
-        (self.requests, self.next_at) = (self.requests + 1, now + INTERVAL);
+        self.requests = self.requests + 1;
+        self.next_at = now + INTERVAL;
         NextCommand::Execute(Command::Invoke {
             host: host.name,
             lane,

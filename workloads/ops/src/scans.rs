@@ -66,7 +66,8 @@ impl Scans {
     pub(crate) fn notify(&mut self, event: &Event) {
         match (&event.body, event.kind, self.final_start) {
             (Body::Phase { phase: RunPhase::Final }, ..) => {
-                (self.final_start, self.awaits_command) = (Some(event.time), self.has_commands);
+                self.final_start = Some(event.time);
+                self.awaits_command = self.has_commands;
             }
             (Body::Scan { .. }, Kind::Ok | Kind::Fail, _) if self.has_early_command => self.has_early_command = false,
             (Body::Scan { host }, Kind::Ok, _) => _ = self.completed.insert(*host),
@@ -82,9 +83,12 @@ impl Scans {
 
     /// Returns a read that is due in the faults phase. The polls of the workload cause frequent calls.
     pub(crate) fn next_in_run(&mut self, now: Nanos, view: &RunView) -> Option<Command> {
-        let (interval, host, lane) = (self.interval?, self.effects?, ClientKind::Write);
+        let interval = self.interval?;
+        let host = self.effects?;
+        let lane = ClientKind::Write;
         (view.phase == Some(RunPhase::Faults) && now >= self.next_retry && view.can_invoke(host, lane)).then(|| {
-            (self.next_retry, self.has_early_command) = (now + interval, true);
+            self.next_retry = now + interval;
+            self.has_early_command = true;
             let op = Op::Scan;
             Command::Invoke { host, lane, op }
         })

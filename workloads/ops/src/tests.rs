@@ -241,8 +241,16 @@ fn grant(workload: &mut Workload, view: &mut RunView, (now, host, _, op): Invoke
         }
         Op::Release => {
             assert!(view.is_active_leader(host), "{host} does not hold the lock");
-            let (reign, why) = (Reign(1), String::new());
-            let deposed = event(now, Kind::Info, Body::Deposed { host, reign, why }, None);
+            let deposed = event(
+                now,
+                Kind::Info,
+                Body::Deposed {
+                    host,
+                    reign: Reign(1),
+                    why: String::new(),
+                },
+                None,
+            );
             view.beliefs.apply_event(&deposed);
             workload.notify(&deposed);
         }
@@ -336,7 +344,8 @@ fn requests_after(bodies: Vec<Body>, paused: Option<Name>) -> Vec<usize> {
     plan.deploy.failure_timeout = Some(Nanos::secs(100));
     plan.deploy.candidate.command = "app".into();
     plan.deploy.candidate.observe.get_or_insert_default().elected = Some("won".into());
-    let (mut workload, mut view) = (Workload::new(&plan, 7, &hosts(), &KNOWN), view(RunPhase::Faults, &[]));
+    let mut workload = Workload::new(&plan, 7, &hosts(), &KNOWN);
+    let mut view = view(RunPhase::Faults, &[]);
     for body in bodies {
         let event = event(Nanos::ZERO, Kind::Info, body, None);
         view.beliefs.apply_event(&event);
@@ -365,7 +374,9 @@ fn observers_are_asked_often_only_while_two_of_them_answer_as_leaders() {
 
 #[test]
 fn an_old_leader_is_asked_often_also_after_the_end_of_its_successor() {
-    let (token, reign, why) = (None, Reign(1), String::new());
+    let token = None;
+    let reign = Reign(1);
+    let why = String::new();
     let elections = hosts().into_iter().map(|it| it.name).zip([Epoch(1), Epoch(2)]);
     let mut bodies = Vec::from_iter(elections.map(|(host, epoch)| Body::Elected {
         host,

@@ -129,8 +129,11 @@ impl Context {
     pub fn send(&mut self, receivers: impl IntoIterator<Item = NodeId>, message: &impl Encoded) {
         let bytes = codec::encode(message);
         for id in receivers.into_iter().filter(|id| *id != self.id) {
-            let (to, bytes) = (self.name_of(id), bytes.clone());
-            self.outputs.push(Output::Send { to, bytes });
+            let to = self.name_of(id);
+            self.outputs.push(Output::Send {
+                to,
+                bytes: bytes.clone(),
+            });
         }
     }
 

@@ -109,8 +109,13 @@ impl Storage {
         let (result, event) = match request.operation {
             StoreOp::ReadNewest { token } => {
                 self.highest = self.highest.max(token.unwrap_or_default());
-                let (seq, value) = (self.seq, self.last);
-                (StoreResult::NewestWrite { seq, value }, None)
+                (
+                    StoreResult::NewestWrite {
+                        seq: self.seq,
+                        value: self.last,
+                    },
+                    None,
+                )
             }
             StoreOp::Write { token, value, .. } if self.fenced && token < self.highest => {
                 let highest = self.highest;

@@ -26,7 +26,8 @@ impl Protocol for VoteReporter {
             if let Output::Send { to, bytes } = &outputs[at]
                 && let Some(epoch) = (self.decode)(bytes)
             {
-                let (candidate, epoch) = (*to, Epoch(epoch));
+                let candidate = *to;
+                let epoch = Epoch(epoch);
                 outputs.insert(at + 1, Output::from_event(UnsolicitedEvent::Voted { candidate, epoch }));
             }
         }

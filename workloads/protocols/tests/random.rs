@@ -48,7 +48,8 @@ fn raft_without_a_mutant_is_safe_and_recovers() {
 /// Checks that the simulations detect the planted bug `mutant`. The bug is detected if two leaders have the same term,
 /// or if two members apply different entries.
 fn check_caught(mutant: Mutant, within: Range<u64>) {
-    let (mut caught, mut tried) = (Vec::new(), 0);
+    let mut caught = Vec::new();
+    let mut tried = 0;
     for seed in seeds(within) {
         tried += 1;
         if let (_, Err(why)) = run(seed, Some(mutant)) {

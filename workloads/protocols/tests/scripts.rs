@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 /// Runs the commands of a script. Returns the script with the actual output.
 fn replay<C: Default>(text: &str, command: fn(&mut C, &str), take_output: fn(&mut C) -> Vec<String>) -> String {
     let mut cluster = C::default();
-    let (mut result, mut lines) = (String::new(), text.lines());
+    let mut result = String::new();
+    let mut lines = text.lines();
     while let Some(line) = lines.next() {
         writeln!(result, "{line}").expect("writing to a string cannot fail");
         if line == "----" {
@@ -35,7 +36,8 @@ fn replay<C: Default>(text: &str, command: fn(&mut C, &str), take_output: fn(&mu
 /// Compares the expected output with the actual output. Returns the first lines that differ, and a few equal lines
 /// before them.
 fn difference(want: &str, got: &str) -> String {
-    let (want, got): (Vec<_>, Vec<_>) = (want.lines().collect(), got.lines().collect());
+    let want: Vec<_> = want.lines().collect();
+    let got: Vec<_> = got.lines().collect();
     let same = want.iter().zip(&got).take_while(|(a, b)| a == b).count();
     let mut text = String::new();
     let mut show = |mark: &str, lines: &[&str]| lines.iter().for_each(|l| text += &format!("{mark} {l}\n"));

@@ -109,7 +109,8 @@ impl Background {
         if self.settings.writers == 0 {
             return;
         }
-        let (sent, acknowledged) = (Cell::new(u64::from(std::process::id())), Cell::new(0));
+        let sent = Cell::new(u64::from(std::process::id()));
+        let acknowledged = Cell::new(0);
         let client = async || loop {
             self.await_activity().await;
             let number = sent.replace(sent.get() + 1);

@@ -64,8 +64,10 @@ impl Settings<'_> {
                 Some(expression) => self.time(expression),
                 None => Ok(default),
             };
-            let (time, step) = (self.time(name)?, limit(&option.step, Nanos::millis(1))?);
-            let (min, max) = (limit(&option.min, step)?, limit(&option.max, MAX_DURATION)?);
+            let time = self.time(name)?;
+            let step = limit(&option.step, Nanos::millis(1))?;
+            let min = limit(&option.min, step)?;
+            let max = limit(&option.max, MAX_DURATION)?;
             if time < min {
                 return refuse(format!("at least {min}"));
             } else if time > max {

@@ -74,7 +74,8 @@ impl ObservedSystem for Kafka {
 
     fn promises(plan: &Plan) -> Vec<Promise> {
         let time = |option| options::duration_or_default(plan, option);
-        let (fetch, election) = (time(FETCH_TIMEOUT), time(ELECTION_TIMEOUT));
+        let fetch = time(FETCH_TIMEOUT);
+        let election = time(ELECTION_TIMEOUT);
         let bound = Nanos::secs(20) + fetch + election * 10;
         let source = "time for the start of a JVM (20 s), one fetch timeout and five elections (Kafka documentation, \
                       controller.quorum.fetch.timeout.ms)";

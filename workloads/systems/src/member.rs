@@ -36,7 +36,8 @@ impl BuiltinProtocolSystem {
     /// that is about n² messages, so the timeout must also grow as n². Otherwise, the messages overload a machine that
     /// runs all members.
     fn options(&self, plan: &Plan) -> BTreeMap<String, String> {
-        let (mut options, nodes) = (plan.options.clone(), host_count_or_default(plan.nodes, 0));
+        let mut options = plan.options.clone();
+        let nodes = host_count_or_default(plan.nodes, 0);
         let is_default = |name: &&str| {
             self.0.definition().options.iter().any(|(known, _)| known == name) && !options.contains_key(*name)
         };

@@ -79,7 +79,8 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
     fn promises(plan: &Plan) -> Vec<Promise> {
         let time = |option| options::duration_or_default(plan, option);
         let detection = (time(CHECK_INTERVAL) + time(CHECK_TIMEOUT)) * 3;
-        let (publication, bound) = (detection + Nanos::secs(30), detection + Nanos::secs(70));
+        let publication = detection + Nanos::secs(30);
+        let bound = detection + Nanos::secs(70);
         let source = "time for a start (30 s), three failed checks, one publication (30 s) and an election back-off \
                       (10 s) (Elasticsearch Reference, Discovery and cluster formation settings)";
         let step_down = "a leader steps down if it cannot publish the removal of a failed node within 30 s \
@@ -201,7 +202,8 @@ impl Coordinator {
                 found["_seq_no"], found["_primary_term"]
             ),
         };
-        let (path, body) = (format!("{DOCUMENT}{condition}"), json!({"value": value}));
+        let path = format!("{DOCUMENT}{condition}");
+        let body = json!({"value": value});
         let written = self.call("PUT", &path, Some(body)).await;
         written.map(|_| Answer::Done)
     }

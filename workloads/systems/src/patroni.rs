@@ -112,7 +112,8 @@ impl ObservedSystem for Patroni {
     }
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
-        let (ip, dir) = (site.host_locations[&host].ip, &site.host_locations[&host].dir);
+        let ip = site.host_locations[&host].ip;
+        let dir = &site.host_locations[&host].dir;
         let [ttl, loop_wait, retry_timeout] = timers(plan).expect("the plan was checked before the deployment");
         let etcd_hosts: Vec<String> = servers
             .iter()

@@ -57,10 +57,8 @@ fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> 
     } else {
         "--no-sync"
     };
-    let (program, ip) = (
-        options::resolve_program_path(plan, &SERVER),
-        site.host_locations[&host].ip,
-    );
+    let program = options::resolve_program_path(plan, &SERVER);
+    let ip = site.host_locations[&host].ip;
     let argv = ["/bin/sh", "-c", SCRIPT, &program, sync, &ip.to_string()];
     installed_program_spec(host, "postgres", argv.map(str::to_string).to_vec())
 }

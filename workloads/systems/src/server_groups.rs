@@ -16,7 +16,8 @@ pub(crate) struct ServerGroup<'a> {
 }
 
 fn parse(plan: &Plan) -> Result<Vec<ServerGroup<'_>>, String> {
-    let (mut groups, mut next) = (Vec::new(), 1);
+    let mut groups = Vec::new();
+    let mut next = 1;
     for entry in plan.deploy.server_system.iter().flat_map(|list| list.split(',')) {
         let selection = Selection::parse(entry)?;
         let end = next + selection.server_count(plan);
@@ -92,7 +93,8 @@ impl ServerGroup<'_> {
 
     /// Returns the processes of all hosts.
     pub(crate) fn processes(&self, plan: &Plan, site: &ClusterLayout) -> Vec<ProcessSpec> {
-        let (plan, service) = (self.selection.with_program_path(plan), self.selection.service);
+        let plan = self.selection.with_program_path(plan);
+        let service = self.selection.service;
         let mut processes = Vec::new();
         for host in self.hosts() {
             processes.push((service.create_process)(&plan, site, &self.servers, host.name));

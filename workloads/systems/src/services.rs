@@ -91,7 +91,8 @@ impl<'a> Selection<'a> {
     /// Returns a copy of `plan` that runs the selected version of the server. The server's path is stored in an option
     /// such as `etcd-bin`.
     pub(crate) fn with_program_path(&self, plan: &Plan) -> Plan {
-        let (mut plan, program) = (plan.clone(), self.service.programs[0]);
+        let mut plan = plan.clone();
+        let program = self.service.programs[0];
         let path = self
             .version
             .map(|version| program.fetched_path(self.service.name, version));
@@ -116,7 +117,8 @@ impl<'a> Selection<'a> {
             return Err("no version of mariadb can be fetched: remove it, and set the option mariadb-bin".into());
         }
         if let Some(version) = self.version {
-            let (option, path) = (programs[0].path_option, programs[0].fetched_path(name, version));
+            let option = programs[0].path_option;
+            let path = programs[0].fetched_path(name, version);
             if plan.options.contains_key(option) {
                 return Err(format!(
                     "--servers and the option {option} both select a program: remove one of them"

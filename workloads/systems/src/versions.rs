@@ -22,7 +22,8 @@ fn fetch_name(program: &RequiredProgram) -> Option<String> {
     if let InstallSource::Fetched { name, .. } = program.package {
         return Some(name.to_string());
     }
-    let (catalog, installer) = (Catalog::embedded(), Installer::new(&|_| ()));
+    let catalog = Catalog::embedded();
+    let installer = Installer::new(&|_| ());
     let mut entries = catalog.programs().iter();
     let entry = entries.find(|it| installer.path(it) == Path::new(&program.fetched_path(&it.name, &it.version)))?;
     Some(entry.name.clone())
@@ -107,10 +108,8 @@ mod tests {
     use splitbrain_frame::download_cache_folder;
 
     fn with_version(system: &str, version: &str) -> Result<Plan, String> {
-        let (mut plan, manifest) = (
-            Plan::new(system, Environment::Local),
-            crate::find_system(system).unwrap().manifest(),
-        );
+        let mut plan = Plan::new(system, Environment::Local);
+        let manifest = crate::find_system(system).unwrap().manifest();
         select(&mut plan, &manifest, "0.1")?;
         select(&mut plan, &manifest, version)?;
         assert_eq!(selected(&plan, &manifest).unwrap().version, version);

@@ -27,7 +27,9 @@ impl Election {
     fn start(recipe: ElectionRecipe, kind: Storage, number: u8, servers: u32) -> Election {
         let dir = tempfile::tempdir().unwrap();
         let mut plan = Plan::new(recipe.manifest().name, Environment::Local);
-        (plan.nodes, plan.candidates, plan.storage) = (servers, 2, kind);
+        plan.nodes = servers;
+        plan.candidates = 2;
+        plan.storage = kind;
         let site: ClusterLayout = site(&recipe, &plan, number, dir.path());
         let specs = recipe.process_specs(&plan, 7, &site);
         let endpoints = named(&specs, "etcd").map(|spec| format!("http://{}:2379", site.host_locations[&spec.host].ip));

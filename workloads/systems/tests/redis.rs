@@ -25,7 +25,8 @@ impl Election {
     fn start(system: RedisLock, number: u8, instances: u32) -> Election {
         let dir = tempfile::tempdir().unwrap();
         let mut plan = Plan::new(system.manifest().name, Environment::Local);
-        (plan.nodes, plan.candidates) = (instances, 2);
+        plan.nodes = instances;
+        plan.candidates = 2;
         // The timeouts are long, so that a leader loses its lock only if the test deletes the key or kills an
         // instance.
         for (name, value) in [("ttl", "2s"), ("timeout", "1s"), ("extensions", "1000000")] {

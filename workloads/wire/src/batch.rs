@@ -16,7 +16,8 @@ pub fn size(batch: &Batch, line: usize) -> usize {
 }
 
 pub fn row(line: &str, batch: &Batch, index: usize) -> Option<String> {
-    let (mut row, mut at) = (String::new(), 0);
+    let mut row = String::new();
+    let mut at = 0;
     for list in batch {
         row += line.get(at..list.first()?.start)?;
         row += line.get(list.get(index)?.clone())?;
@@ -28,8 +29,11 @@ pub fn row(line: &str, batch: &Batch, index: usize) -> Option<String> {
 /// Splits the list that opens at `open` at its commas. Returns the items, and the place after the closing bracket.
 /// A backslash escapes only between the `quote` of JSON.
 pub fn items(text: &str, open: usize, quote: u8) -> Option<(Vec<Range<usize>>, usize)> {
-    let (mut items, mut start, mut depth) = (Vec::new(), open + 1, 0_usize);
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut items = Vec::new();
+    let mut start = open + 1;
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for (at, &byte) in text.as_bytes().iter().enumerate().skip(start) {
         match byte {
             _ if is_escaped => is_escaped = false,

@@ -108,7 +108,8 @@ impl Ledger {
             return Err(Unreadable::Limit);
         }
         line.batches.retain(|batch| batch::length(batch) > 1);
-        let (is_cut, batches) = (line.is_cut(), std::mem::take(&mut line.batches));
+        let is_cut = line.is_cut();
+        let batches = std::mem::take(&mut line.batches);
         Ok(Request {
             id,
             protocol: self.protocol,

@@ -24,7 +24,8 @@ impl Request {
             Protocol::Etcd | Protocol::Zookeeper => without_values(second_word()),
             Protocol::Http => {
                 let path = second_word().trim_start_matches(|letter| letter != '/');
-                let (method, path) = (self.kind.split(' ').next()?, path.split('?').next()?);
+                let method = self.kind.split(' ').next()?;
+                let path = path.split('?').next()?;
                 return Some(format!("{method} {}", without_values(path)));
             }
             Protocol::Smtp => return None,
@@ -46,7 +47,8 @@ pub(crate) fn fields(set: impl Iterator<Item = String>, tested: impl Iterator<It
         let names = all.filter(|it| !it.starts_with(|letter: char| letter.is_ascii_digit()));
         Vec::from_iter(names.take(MAX_FIELDS).map(|it| without_values(&it)))
     };
-    let (mut words, tested) = (names(&mut { set }), names(&mut { tested }));
+    let mut words = names(&mut { set });
+    let tested = names(&mut { tested });
     words.extend((!tested.is_empty()).then(|| "if".into()).into_iter().chain(tested));
     match words.is_empty() {
         true => String::new(),
@@ -58,7 +60,8 @@ pub(crate) fn fields(set: impl Iterator<Item = String>, tested: impl Iterator<It
 pub(crate) fn without_values(key: &str) -> String {
     let is_digit = |letter: char| letter.is_ascii_digit();
     let has_digit = key.contains(is_digit);
-    let (mut name, mut gap) = (String::new(), String::new());
+    let mut name = String::new();
+    let mut gap = String::new();
     for piece in key.split_inclusive(|letter: char| !letter.is_alphanumeric()) {
         let word = piece.trim_end_matches(|letter: char| !letter.is_alphanumeric());
         // A part of a UUID can lack a digit.

@@ -50,7 +50,8 @@ impl Decoder for Zookeeper {
 
 impl Zookeeper {
     fn call(&mut self, fields: &mut Cursor, ledger: &mut Ledger) -> Result<()> {
-        let (call, operation) = (int(fields)?, int(fields)?);
+        let call = int(fields)?;
+        let operation = int(fields)?;
         let mut requests = Vec::from_iter(change(operation, false, fields, ledger)?);
         if let Some((_, verb)) = READS.into_iter().find(|(number, _)| *number == operation) {
             requests.push(ledger.send(Line::of_key(verb, buffer(fields)?, &[]), verb.into(), Access::Read)?);
@@ -70,7 +71,9 @@ impl Zookeeper {
     }
 
     fn answer(&mut self, fields: &mut Cursor, ledger: &mut Ledger) -> Result<()> {
-        let (call, _zxid, error) = (int(fields)?, fields.take(8)?, int(fields)?);
+        let call = int(fields)?;
+        let _zxid = fields.take(8)?;
+        let error = int(fields)?;
         let (operation, requests) = self.calls.remove(&call).unwrap_or_default();
         let outcome = match error {
             0 if operation == MULTI && int(fields)? == ERROR => Outcome::Fail,

@@ -77,7 +77,8 @@ pub struct JobLog {
 
 impl JobLog {
     pub(super) fn new(header: &Header) -> JobLog {
-        let (deploy, mut rhythm) = (&header.plan.deploy, Rhythm::default());
+        let deploy = &header.plan.deploy;
+        let mut rhythm = Rhythm::default();
         let idle = deploy.judged_signal().and_then(|signal| signal.idle);
         rhythm.stated = (deploy.period.or(idle.filter(|_| header.plan.shape().is_turns()))).unwrap_or_default();
         JobLog {
@@ -168,7 +169,8 @@ impl JobLog {
     /// one in which it began itself.
     pub fn gaps_by_fault<'a>(&self, faults: &'a FaultLog, end: Nanos) -> Vec<(&'a LoggedFault, Gap)> {
         let lead = (self.rhythm.usual_gap().unwrap_or(Nanos::MAX) * 2).max(Nanos::millis(500));
-        let (gaps, mut longest) = (Vec::from_iter(self.gaps(end)), BTreeMap::<Option<u32>, Gap>::new());
+        let gaps = Vec::from_iter(self.gaps(end));
+        let mut longest = BTreeMap::<Option<u32>, Gap>::new();
         let injected = faults.faults().iter().filter(|fault| fault.id.is_some());
         for gap in &gaps {
             let to = gap.from + gap.duration;

@@ -55,7 +55,8 @@ impl KeyTicks {
         let neighbours = keys.windows(2).filter(|pair| pair[1].0 - pair[0].0 == step);
         let mut gaps = Vec::from_iter(neighbours.map(|pair| pair[1].1 - pair[0].1));
         gaps.sort_unstable();
-        let (median, key) = (gaps[gaps.len() / 2], keys[keys.len() / 2].0 as f64);
+        let median = gaps[gaps.len() / 2];
+        let key = keys[keys.len() / 2].0 as f64;
         let is_even = |gap: &&Nanos| gap.0.abs_diff(median.0) < median.0 / 6;
         let is_paced = keys.len() >= MIN_PACED_KEYS && gaps.iter().filter(is_even).count() * 4 >= gaps.len() * 3;
         // A scheduler that catches up has no even pace. Its period shows if its keys count seconds or milliseconds.

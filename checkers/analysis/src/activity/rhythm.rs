@@ -54,9 +54,11 @@ impl Rhythm {
             self.first_beats += 1;
         }
         let Some(last) = last else { return };
-        let (gap, fault_free) = (at.time - last, at.time.min(first_fault) - last);
+        let gap = at.time - last;
+        let fault_free = at.time.min(first_fault) - last;
         let class = self.class(gap);
-        (class.gaps, class.time) = (class.gaps + 1, class.time + gap);
+        class.gaps = class.gaps + 1;
+        class.time = class.time + gap;
         self.ended_faults += faults[self.ended_faults..].iter().take_while(|it| it.to < last).count();
         // The gap in which the first fault begins is normal only if a burst had ended before.
         if fault_free == gap || fault_free > MIN_SILENCE.max(self.first_longest * 2) {
@@ -76,7 +78,8 @@ impl Rhythm {
 
     /// Returns the mean gap of the class that contains the middle of `weight`.
     fn median(&self, weight: fn(&Class) -> u64) -> Option<Nanos> {
-        let (total, mut passed) = (self.classes.values().map(weight).sum::<u64>(), 0);
+        let total = self.classes.values().map(weight).sum::<u64>();
+        let mut passed = 0;
         let middle = self.classes.values().find(|class| {
             passed += weight(class);
             passed > total / 2

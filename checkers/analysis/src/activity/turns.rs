@@ -334,7 +334,8 @@ fn grants_before<'a>(turn: &Turn, held: &BTreeMap<Name, Vec<&'a Grant>>) -> impl
 }
 
 fn guard<'a>(turns: &[Turn], held: &BTreeMap<Name, Vec<&'a Grant>>) -> Option<&'a str> {
-    let (mut locks, mut all) = (BTreeMap::<&str, (BTreeSet<_>, BTreeSet<_>)>::new(), 0);
+    let mut locks = BTreeMap::<&str, (BTreeSet<_>, BTreeSet<_>)>::new();
+    let mut all = 0;
     for turn in turns.iter().filter(|turn| turn.is_beat) {
         all += 1;
         if let Some(grant) = grants_before(turn, held).next() {
@@ -366,7 +367,8 @@ fn expired_grant(turn: &Turn, guard: &str, held: &BTreeMap<Name, Vec<&Grant>>) -
 fn release_of(turn: &Turn, caught: &CaughtSteps) -> Option<Nanos> {
     let holds = (caught.0.values()).filter(|it| it.fault.disturbance == Disturbance::LateRequest);
     let releases = holds.filter_map(|catch| {
-        let ((host, _, step), released) = (catch.caught.as_ref()?, catch.released?.time);
+        let (host, _, step) = catch.caught.as_ref()?;
+        let released = catch.released?.time;
         let during = turn.end.earliest..=turn.end.latest;
         let is_own = *host == turn.host && step.is_work && !turn.end.is_line;
         (is_own && during.contains(&step.sent) && during.contains(&released)).then_some(released)

@@ -104,12 +104,11 @@ struct Worker {
 
 impl Worker {
     fn begin_term(&mut self, since: Position) {
-        let (deposed, lines, writes) = (None, Vec::new(), Vec::new());
         self.terms.push(Term {
             since,
-            deposed,
-            lines,
-            writes,
+            deposed: None,
+            lines: Vec::new(),
+            writes: Vec::new(),
         });
     }
 

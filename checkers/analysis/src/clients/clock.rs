@@ -35,7 +35,8 @@ impl ProcessClock {
     pub fn synchronize(&mut self, batch: &OperationBatch, arrival: Nanos) {
         let request = (batch.asked.checked_sub(1)).and_then(|n| self.requests.get(n as usize));
         let lower = Anchor(request.copied().unwrap_or_default(), batch.asked_at);
-        let (upper, now) = (Anchor(arrival, batch.sent_at), batch.sent_at);
+        let upper = Anchor(arrival, batch.sent_at);
+        let now = batch.sent_at;
         let (old_lower, old_upper) = self.anchors.unwrap_or((lower, upper));
         let best_lower = std::cmp::max_by_key(old_lower, lower, |anchor| anchor.bound(now, -1));
         let best_upper = std::cmp::min_by_key(old_upper, upper, |anchor| anchor.bound(now, 1));
@@ -67,13 +68,16 @@ mod tests {
             for n in 1..=600u64 {
                 let invoked = 1_000_000 + n * 100_000;
                 clock.requests.push(Nanos::micros(invoked));
-                let (received, sent) = (invoked + 50 + n * 7919 % 9000, invoked + 60_000);
+                let received = invoked + 50 + n * 7919 % 9000;
+                let sent = invoked + 60_000;
                 let mut batch = OperationBatch::default();
-                (batch.asked, batch.asked_at, batch.sent_at) =
-                    (n.saturating_sub(dropped), local(received), local(sent));
+                batch.asked = n.saturating_sub(dropped);
+                batch.asked_at = local(received);
+                batch.sent_at = local(sent);
                 clock.synchronize(&batch, Nanos::micros(sent + 50 + n * 104_729 % 30_000));
                 let time = invoked + 30_000;
-                let (earliest, latest) = (clock.earliest(local(time)), clock.latest(local(time)));
+                let earliest = clock.earliest(local(time));
+                let latest = clock.latest(local(time));
                 assert!((earliest..=latest).contains(&Nanos::micros(time)), "{drift} {n}");
                 assert!(dropped > 0 || n < 100 || latest - earliest < Nanos::millis(15), "{n}");
             }

@@ -167,7 +167,8 @@ impl ClientLog {
     /// Returns the losses, or `None` if no server accepts writes at the end, or if a loss may still be repaired.
     pub fn proven_losses(&self, header: &Header) -> Option<Vec<Loss<'_>>> {
         let recovery = header.guarantee_time_bound(Guarantee::Recovery).unwrap_or_default();
-        let (mut losses, mut reads) = (self.losses(), self.contents());
+        let mut losses = self.losses();
+        let mut reads = self.contents();
         let had_losses = !losses.is_empty();
         losses.retain(|loss| self.is_stable(loss.read, recovery));
         let is_known = self.defect.is_none() && reads.any(|read| read.is_writable);
@@ -218,7 +219,8 @@ impl ClientLog {
             longest
         };
         let durable = longest_by_fault(if lost.is_empty() { &writes } else { &durable });
-        let (writes, reads) = (longest_by_fault(&writes), reads.as_deref().map(longest_by_fault));
+        let writes = longest_by_fault(&writes);
+        let reads = reads.as_deref().map(longest_by_fault);
         let figures = |fault: Option<&LoggedFault>| {
             let (id, from) = fault.map_or((None, Nanos::ZERO), |fault| (fault.id, fault.from));
             let longest = |gaps: &BTreeMap<Option<u32>, Gap>| gaps.get(&id).copied().unwrap_or_default();

@@ -135,7 +135,8 @@ impl ClientLog {
         let bounds = |begin, end| (process.clock.earliest(begin), process.clock.latest(end).min(event.time));
         let fault_free_from = self.judged_from.filter(|_| !self.has_seen_fault);
         for group in &batch.groups {
-            let (source, server) = (self.sources.len() as u32, group.server);
+            let source = self.sources.len() as u32;
+            let server = group.server;
             let writer = self.writers.entry(group.client).or_default();
             for text in group.ops.split_terminator(';') {
                 let next = group
@@ -184,7 +185,8 @@ impl ClientLog {
             return;
         }
         part.ranges = std::mem::take(&mut process.partial_ranges);
-        let (key, began) = ((host, part.address), process.clock.earliest(part.began));
+        let key = (host, part.address);
+        let began = process.clock.earliest(part.began);
         let contents = Contents::new(host, part, began, event, self.contents.get(&key));
         self.contents.insert(key, contents);
     }

@@ -29,9 +29,12 @@ impl Operation {
     /// Parses the text of one operation. `bounds` converts its times.
     pub(super) fn parse(text: &str, source: u32, bounds: impl Fn(u64, u64) -> (Nanos, Nanos)) -> Option<Operation> {
         let mut words = text.split(' ');
-        let (kind, outcome) = (words.next()?, words.next()?);
+        let kind = words.next()?;
+        let outcome = words.next()?;
         let mut number = || words.next()?.parse::<u64>().ok();
-        let (value, begin, duration) = (number()?, number()?, number()?);
+        let value = number()?;
+        let begin = number()?;
+        let duration = number()?;
         let (begin, end) = bounds(begin, begin.checked_add(duration)?);
         Some(Operation {
             kind: OperationKind::ALL.into_iter().find(|known| known.name() == kind)?,

@@ -228,7 +228,8 @@ impl KeyedHistory {
         let Some(invoked) = self.requests.remove(&client).filter(|_| event.kind != Kind::Info) else {
             return;
         };
-        let (answers, has_status) = (self.hosts.entry(host).or_default(), event.kind == Kind::Ok);
+        let answers = self.hosts.entry(host).or_default();
+        let has_status = event.kind == Kind::Ok;
         let next = answers.all.len();
         if answers.all.last().is_some_and(|last| last.has_status != has_status) {
             answers.needed.extend([next - 1, next]);
@@ -287,7 +288,8 @@ impl KeyedHistory {
 
     /// Without type parameters, the callers do not compile this function again.
     fn replay_to(&self, key: &str, visit: &mut dyn FnMut(&Event)) {
-        let (own, work) = (self.changes_of(key), self.work_of(key));
+        let own = self.changes_of(key);
+        let work = self.work_of(key);
         // A key that the plan does not list may not exist before its first event.
         let first = (own.first().map(|event| event.index).into_iter()).chain(work.first().map(|work| work.at.index));
         let first = first.min().filter(|_| !self.holders.is_declared(key));
@@ -437,7 +439,10 @@ impl<'a> Selection<'a> {
                     epoch, token, reign, ..
                 },
                 Some(claim),
-            ) => (*claim, self.highest) = (Some(Claim { reign, epoch, token }), self.highest.max(epoch)),
+            ) => {
+                *claim = Some(Claim { reign, epoch, token });
+                self.highest = self.highest.max(epoch);
+            }
             (Body::Deposed { reign, .. }, Some(claim)) => drop(claim.take_if(|claim| claim.reign == *reign)),
             (Body::Started { .. }, Some(claim)) => *claim = None,
             _ => {}

@@ -55,7 +55,8 @@ impl Key {
 impl Holders {
     /// Creates the state at the start of a run.
     pub fn new(plan: &Plan) -> Holders {
-        let (shape, declared) = (plan.shape(), &plan.deploy.keys);
+        let shape = plan.shape();
+        let declared = &plan.deploy.keys;
         let key = Key {
             is_declared: true,
             ..Key::default()
@@ -127,7 +128,8 @@ impl Holders {
             self.started.remove(ended);
             for key in self.keys.values_mut() {
                 if key.holders.extract_if(.., |(host, ..)| host == ended).count() > 0 {
-                    (key.was_released, key.last_change) = (false, at.time);
+                    key.was_released = false;
+                    key.last_change = at.time;
                 }
             }
         }
@@ -145,7 +147,9 @@ impl Holders {
                 key.holders.retain(|(holder, ..)| *holder != host);
                 key.holders.push((host, Claim { reign, epoch, token }, at));
                 key.reigns += 1;
-                (key.was_released, key.last_election, key.last_change) = (false, Some(at.time), at.time);
+                key.was_released = false;
+                key.last_election = Some(at.time);
+                key.last_change = at.time;
             }
             Body::Elected { .. } => self.has_too_many_keys = true,
             Body::Deposed { host, reign, .. } => {
@@ -235,7 +239,8 @@ impl Holders {
         }
         let mut hosts = hosts;
         let is_settled = |key: &Key| {
-            let (is_held, is_taken_again) = (!key.holders.is_empty(), key.last_election >= Some(since));
+            let is_held = !key.holders.is_empty();
+            let is_taken_again = key.last_election >= Some(since);
             key.holders.len() <= shape.holders()
                 && match key.is_released_often() {
                     true => is_held || is_taken_again,

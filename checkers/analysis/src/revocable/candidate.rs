@@ -93,13 +93,15 @@ impl<'a> Candidate<'a> {
     /// `grants` are those of one lock. Returns `None` if another replica holds it.
     pub fn of(grants: &[&'a Grant], reign: &Reign) -> Option<Candidate<'a>> {
         let mut open = Vec::from_iter(grants.iter().copied().filter(|it| it.closed.is_none()));
-        let (is_free, intermittent) = (open.is_empty(), reign.intermittent(grants));
+        let is_free = open.is_empty();
+        let intermittent = reign.intermittent(grants);
         open.extend(intermittent.filter(|_| is_free));
         let is_own = open.iter().any(|it| it.holder == Some(reign.host));
         open.retain(|it| it.holder == is_own.then_some(reign.host));
         let witness = |grant: &Grant| &reign.run.grants.witnesses()[&grant.server];
         open.dedup_by(|next, before| witness(next).is_replicated && witness(before).is_replicated);
-        let (name, report) = (open.first()?.key(), &witness(open[0]).last);
+        let name = open.first()?.key();
+        let report = &witness(open[0]).last;
         let is_sql = matches!(report.server, LockServer::Postgres | LockServer::MySql);
         let has_session = any_event(&open, |it| it.session);
         let earlier = reign.earlier_holders(grants, open[0]);
@@ -140,7 +142,8 @@ impl<'a> Candidate<'a> {
 
     /// Returns `true` if the server or the time of the grant shows that the leader is the holder.
     fn is_attributed(&self, grants: &[&Grant], reign: &Reign) -> bool {
-        let (run, newest) = (reign.run, reign.elections.last());
+        let run = reign.run;
+        let newest = reign.elections.last();
         let is_alone = run.shape.holders() == 1 && (self.has_key || !run.shape.is_keyed());
         // After a loss of contact, a witness finds the same grant again.
         let mut unended = grants
@@ -157,7 +160,8 @@ impl<'a> Candidate<'a> {
     }
 
     fn other_purpose(&self, grants: &[&Grant], reign: &Reign) -> Option<Doubt> {
-        let (run, start) = (reign.run, began(self.open[0]));
+        let run = reign.run;
+        let start = began(self.open[0]);
         let is_late = |grant: &&Grant| reign.is_late(grant);
         // After a fault, a leader can take its lock again without a new election.
         let is_retaken =

@@ -13,7 +13,8 @@ pub(super) fn mentions(name: &str, part: &str) -> bool {
 /// Returns `true` if two names differ only in an id, as `worker:c1` and `worker:c2` do. A plain number is no id here,
 /// because it is the whole name of an advisory lock.
 pub(super) fn differ_in_id(one: &str, other: &str) -> bool {
-    let (one, other) = (words(one), words(other));
+    let one = words(one);
+    let other = words(other);
     let pairs = one.iter().zip(&other).filter(|(a, b)| a != b);
     let mut differing = pairs.flat_map(|(a, b)| [a, b]);
     let is_id = |word: &&str| word.contains(char::is_numeric) || word.chars().all(|c| c.is_ascii_hexdigit());

@@ -10,7 +10,9 @@ fn name(text: &str) -> Name {
 }
 
 fn body(words: &[&str], server: Name) -> Body {
-    let (epoch, token, reign) = (Epoch::NONE, None, splitbrain_core::Reign(1));
+    let epoch = Epoch::NONE;
+    let token = None;
+    let reign = splitbrain_core::Reign(1);
     let (change, key, holder) = match *words {
         ["elect", host] => {
             return Body::Elected {
@@ -42,7 +44,8 @@ fn body(words: &[&str], server: Name) -> Body {
             } else {
                 Demand::Looked
             };
-            let (key, by) = (key.into(), (by != "?").then(|| name(by)));
+            let key = key.into();
+            let by = (by != "?").then(|| name(by));
             return UnsolicitedEvent::LockWanted(LockDemand { key, by, demand }).into_body(server);
         }
         ["grant", key, holder, ..] => (LockChange::Granted, key, holder),
@@ -93,7 +96,8 @@ fn choice(setting: &str, script: &str) -> String {
     let time = |words: &[&str]| Nanos::secs(words[0].parse().unwrap());
     steps.sort_by_key(|words| time(words));
     for (words, index) in steps.iter().zip(0..) {
-        let (time, server) = (time(words), name(if words.contains(&"s2") { "s2" } else { "s1" }));
+        let time = time(words);
+        let server = name(if words.contains(&"s2") { "s2" } else { "s1" });
         if words[1] == "fault" {
             run.faults.push(time);
             continue;
@@ -102,14 +106,13 @@ fn choice(setting: &str, script: &str) -> String {
             body(&words[1..], server),
             UnsolicitedEvent::Witness(Box::new(report.clone())).into_body(server),
         ] {
-            let (process, kind, error) = (Process::Control, Kind::Info, None);
             run.apply_event(&Event {
                 index,
                 time,
-                process,
-                kind,
+                process: Process::Control,
+                kind: Kind::Info,
                 body,
-                error,
+                error: None,
             });
         }
     }

@@ -144,7 +144,8 @@ impl Moments {
 
     /// Returns `None` for the requests of a standby that only waits.
     fn situation(&self, host: Name, time: Nanos, header: &Header) -> Option<Situation> {
-        let (timeout, is_single) = (header.failure_timeout(), self.shape.is_single() && !self.has_turns);
+        let timeout = header.failure_timeout();
+        let is_single = self.shape.is_single() && !self.has_turns;
         let leads = |at: Nanos| {
             let mut own = self.beliefs.reigns().iter().filter(|it| it.host == host);
             own.any(|it| it.first_evidence.time <= at && it.end.as_ref().is_none_or(|(end, _)| at <= end.time))

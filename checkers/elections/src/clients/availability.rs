@@ -40,7 +40,8 @@ fn attempted_time(state: &State, gap: Gap) -> Nanos {
 }
 
 fn describe(state: &State, gap: Gap, guarantee: Guarantee, title: String) -> Fact {
-    let (log, to) = (&state.clients, gap.from + gap.duration);
+    let log = &state.clients;
+    let to = gap.from + gap.duration;
     let attempts = log
         .attempts()
         .filter(|attempt| attempt.end > gap.from && attempt.begin < to);
@@ -60,10 +61,8 @@ fn judge_outage(state: &State) -> Verdict {
     }
     let mut faults = ClientFigures::new(&state.header, &state.clients, &state.fault_log).faults;
     let longest = |gap: fn(&FaultFigures) -> Option<Gap>| faults.iter().filter_map(gap).map(|gap| gap.duration).max();
-    let (writes, reads) = (
-        longest(|it| Some(it.write_outage)).unwrap_or_default(),
-        longest(|it| it.read_outage),
-    );
+    let writes = longest(|it| Some(it.write_outage)).unwrap_or_default();
+    let reads = longest(|it| it.read_outage);
     let bound = state
         .header
         .plan
@@ -79,7 +78,8 @@ fn judge_outage(state: &State) -> Verdict {
         .iter()
         .filter(|it| Some(attempted_time(state, it.write_outage)) > bound);
     let anomalies = Vec::from_iter(proven.map(|it| {
-        let (gap, bound) = (it.write_outage, bound.unwrap_or_default());
+        let gap = it.write_outage;
+        let bound = bound.unwrap_or_default();
         let title = format!(
             "no write was acknowledged for {} ({}), and max-outage is {bound}",
             gap.duration, it.description
@@ -108,7 +108,8 @@ fn judge_outage(state: &State) -> Verdict {
 
 fn recovery(state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(RECOVERY.name, Guarantee::Recovery, why);
-    let (log, plan) = (&state.clients, &state.header.plan);
+    let log = &state.clients;
+    let plan = &state.header.plan;
     let (Some(began), Some(stopped)) = (state.phases.get(&RunPhase::Recovery), log.stopped_at) else {
         return unknown("the run ended before the end of the recovery phase");
     };

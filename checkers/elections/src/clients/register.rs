@@ -124,10 +124,9 @@ fn stale_periods(state: &State, mut stale: Vec<StaleRead>) -> Vec<Fact> {
             "{name} answered {reads}, with values that had been replaced up to {} before",
             oldest.age()
         );
-        let (from, to) = (period[0].read.begin, period[period.len() - 1].read.end);
         Some(Fact {
-            from,
-            to,
+            from: period[0].read.begin,
+            to: period[period.len() - 1].read.end,
             ..describe(log, title, &[oldest.replaced_by, oldest.read])
         })
     };
@@ -135,7 +134,8 @@ fn stale_periods(state: &State, mut stale: Vec<StaleRead>) -> Vec<Fact> {
 }
 
 fn judge(state: &State) -> Verdict {
-    let (log, name) = (&state.clients, LINEARIZABLE.name);
+    let log = &state.clients;
+    let name = LINEARIZABLE.name;
     let completed = completed(log);
     // A wrong template finds no value, which would look like an empty register.
     if log.defect.is_some() || !completed.iter().any(|it| it.kind == OperationKind::Get && it.value > 0) {
@@ -151,8 +151,10 @@ fn judge(state: &State) -> Verdict {
         Ok(history) => history,
         Err(why) => return Verdict::unknown(name, why),
     };
-    let (result, stale) = (history.check_partition(0, &Limits::DEFAULT), log.stale_reads());
-    let (reads, oldest) = (stale.len(), stale.iter().map(StaleRead::age).max().unwrap_or_default());
+    let result = history.check_partition(0, &Limits::DEFAULT);
+    let stale = log.stale_reads();
+    let reads = stale.len();
+    let oldest = stale.iter().map(StaleRead::age).max().unwrap_or_default();
     let mut anomalies = stale_periods(state, stale);
     if result.validity == Validity::Invalid && anomalies.is_empty() {
         let operation = |call: &u32| {

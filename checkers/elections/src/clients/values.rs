@@ -48,7 +48,8 @@ fn unexplained_values(log: &ClientLog) -> [Observations; 2] {
         read.values()
             .map(|value| (OperationKind::Add, value, read.server, read.event))
     });
-    let [mut foreign, mut rejected] = [Observations::new(), Observations::new()];
+    let mut foreign = Observations::new();
+    let mut rejected = Observations::new();
     for (kind, value, server, event) in of_register.chain(of_set) {
         let observations = match log.origin(value) {
             Origin::Unreported(_) => continue,
@@ -64,10 +65,8 @@ fn unexplained_values(log: &ClientLog) -> [Observations; 2] {
 fn describe(state: &State, observations: &Observations, what: &str) -> Option<Anomaly> {
     let (value, (server, event)) = observations.first_key_value()?;
     let name = server.map_or("The database".into(), |server| server.to_string());
-    let (mut story, mut evidence) = (
-        vec![format!("{name} returned {value} (#{}).", event.index)],
-        vec![*event],
-    );
+    let mut story = vec![format!("{name} returned {value} (#{}).", event.index)];
+    let mut evidence = vec![*event];
     if let Origin::Reported(write) = state.clients.origin(*value) {
         let source = state.clients.source(write);
         story.extend(
@@ -115,25 +114,27 @@ fn judge_values(state: &State) -> Verdict {
 
 fn judge_replicas(state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(REPLICAS.name, Guarantee::ReplicaAgreement, why);
-    let (log, recovery) = (
-        &state.clients,
-        state
-            .header
-            .guarantee_time_bound(Guarantee::Recovery)
-            .unwrap_or_default(),
-    );
+    let log = &state.clients;
+    let recovery = state
+        .header
+        .guarantee_time_bound(Guarantee::Recovery)
+        .unwrap_or_default();
     let Some(reference) = log.contents().find(|read| read.is_writable) else {
         return unknown("no server that accepts writes was read at the end");
     };
     let only_in =
         |read: &Contents, other: &Contents| read.values().filter(|value| !other.contains(*value)).count() as u64;
-    let (mut findings, mut is_changing, mut names) = (Findings::default(), false, BTreeSet::new());
+    let mut findings = Findings::default();
+    let mut is_changing = false;
+    let mut names = BTreeSet::new();
     for read in log.contents() {
-        let (missing, extra) = (only_in(reference, read), only_in(read, reference));
+        let missing = only_in(reference, read);
+        let extra = only_in(read, reference);
         let is_stable = log.is_stable(read, recovery) && log.is_stable(reference, recovery);
         is_changing |= missing + extra > 0 && !is_stable;
         if names.insert(read.name()) && missing + extra > 0 && is_stable {
-            let (own, other) = (read.name(), reference.name());
+            let own = read.name();
+            let other = reference.name();
             let title = format!(
                 "{own} lacks {} of {other}, and has {extra} others",
                 count(missing, "value", "values")

@@ -42,7 +42,8 @@ fn obstacle(state: &State) -> String {
 
 /// Returns a write that another server acknowledged between two writes of `loss`, and that has survived them.
 fn rival<'a>(state: &'a State, loss: &Loss) -> Option<(Name, &'a Operation)> {
-    let (own, first_end) = (loss.server?, loss.writes[0].end);
+    let own = loss.server?;
+    let first_end = loss.writes[0].end;
     let last_begin = loss.writes.iter().map(|write| write.begin).max()?;
     let between = state
         .clients
@@ -55,7 +56,8 @@ fn rival<'a>(state: &'a State, loss: &Loss) -> Option<(Name, &'a Operation)> {
 }
 
 fn describe(state: &State, loss: &Loss, guarantee: Guarantee, title: String) -> Lost {
-    let ((from, to), log) = (loss.period(), &state.clients);
+    let (from, to) = loss.period();
+    let log = &state.clients;
     let [first, last] = [0, loss.writes.len() - 1].map(|n| loss.writes[n]);
     let told = |write: &Operation| {
         let source = log.source(write);
@@ -97,10 +99,8 @@ pub(super) fn evidence(state: &State) -> Result<Evidence, String> {
     let figures = ClientFigures::new(&state.header, log, &state.fault_log).faults;
     let bound = (state.header.plan.deploy.client.as_ref()).and_then(|client| client.max_loss);
     let group = |loss: &Loss| {
-        let (server, (from, to)) = (
-            loss.server.map_or("the database".into(), |it| it.to_string()),
-            loss.period(),
-        );
+        let server = loss.server.map_or("the database".into(), |it| it.to_string());
+        let (from, to) = loss.period();
         let writes = count(loss.writes.len() as u64, "write", "writes");
         let title = format!("{writes} that {server} acknowledged within {} got lost", to - from);
         let fault = loss.fault(&state.fault_log);
@@ -146,7 +146,8 @@ pub(crate) fn judge_exclusion(state: &State) -> Verdict {
         return Verdict::not_applicable(EXCLUSION, "the clients cannot tell which server answers");
     }
     let anomalies = Vec::from_iter(losses.iter().filter_map(|loss| {
-        let (loser, (winner, _)) = (loss.server?, rival(state, loss)?);
+        let loser = loss.server?;
+        let (winner, _) = rival(state, loss)?;
         let title = format!(
             "{loser} and {winner} both acknowledged writes, and {} lacks those of {loser}",
             loss.read.name()

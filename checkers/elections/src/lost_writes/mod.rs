@@ -89,7 +89,8 @@ fn has_only_register(state: &State) -> bool {
 
 /// Returns why a run in which no row was lost proves nothing. `times` are those of the acknowledgements.
 fn lack_of_evidence(times: &[Nanos], state: &State) -> Option<String> {
-    let (rows, margin) = (times.len(), state.header.failure_timeout());
+    let rows = times.len();
+    let margin = state.header.failure_timeout();
     let mut faults = state.fault_log.faults().iter().filter(|fault| fault.id.is_some());
     let times = || times.iter().copied();
     if rows == 0 {

@@ -65,8 +65,13 @@ impl Scans {
                 acknowledged: event.position(),
             }),
             (Body::Scan { host }, Kind::Invoke) => {
-                let (invoked, values) = (event.position(), BTreeSet::new());
-                self.pending_scans.insert(*host, Scan { invoked, values });
+                self.pending_scans.insert(
+                    *host,
+                    Scan {
+                        invoked: event.position(),
+                        values: BTreeSet::new(),
+                    },
+                );
             }
             (Body::Rows { host, values }, _) => {
                 if let Some(scan) = self.pending_scans.get_mut(host) {
@@ -117,7 +122,8 @@ impl Scans {
         let last_scan = losses.iter().map(|(leader, _)| self.scans[leader].invoked).max();
         self.acknowledged.retain(|row| Some(row.acknowledged) < last_scan);
         let is_elsewhere = |value: &&u64| self.scans.values().any(|scan| scan.values.contains(value));
-        let (total, diverged) = (self.acknowledged.len(), lost.iter().filter(is_elsewhere).count());
+        let total = self.acknowledged.len();
+        let diverged = lost.iter().filter(is_elsewhere).count();
         let rows = count(total as u64, "acknowledged row", "acknowledged rows");
         let names = name::format_list(leaders.iter().copied());
         let summary = match (lost.len(), leaders.len()) {
@@ -163,7 +169,8 @@ impl Scans {
 }
 
 fn describe(rows: &[Row], leader: Name, has_rivals: bool, scan: Position) -> Fact {
-    let (first, last) = (rows[0], rows[rows.len() - 1]);
+    let first = rows[0];
+    let last = rows[rows.len() - 1];
     let title = format!(
         "{} acknowledged {} that the final leader {}does not have",
         first.host,

@@ -8,7 +8,8 @@ use splitbrain_core::{Epoch, Nanos};
 /// Asserts the intervals in which each leader was available, and the failover times. All times are in milliseconds.
 fn check(text: &str, expected: &[&[(u64, u64)]], times: &[u64], unmeasured: u64) {
     let events = history(text);
-    let (mut beliefs, mut pauses) = (Beliefs::default(), Pauses::default());
+    let mut beliefs = Beliefs::default();
+    let mut pauses = Pauses::default();
     for event in &events {
         beliefs.apply_event(event);
         pauses.apply_event(event);

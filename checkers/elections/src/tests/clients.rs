@@ -9,7 +9,8 @@ use splitbrain_core::{Event, Header, UnsolicitedEvent};
 
 /// Returns the header of a run without a signal. `keys` are further keys of `[deploy.client]`.
 pub(super) fn client_header(keys: serde_json::Value) -> Header {
-    let (mut header, mut client) = (header(), keys);
+    let mut header = header();
+    let mut client = keys;
     client["url"] = "redis://{name}".into();
     let deploy = serde_json::json!({"client": client, "failure-timeout": "1s", "server": {"observe": {}}});
     header.plan.deploy = serde_json::from_value(deploy).unwrap();
@@ -54,7 +55,8 @@ impl Story {
     }
 
     fn push(&mut self, kind: Kind, body: Body) {
-        let (index, time) = (self.events.len() as u64, Nanos::millis(self.now));
+        let index = self.events.len() as u64;
+        let time = Nanos::millis(self.now);
         self.events.push(Event {
             index,
             time,
@@ -90,7 +92,10 @@ impl Story {
         );
         self.requests += 1;
         let mut batch = OperationBatch::default();
-        (batch.asked, batch.asked_at, batch.groups, batch.last) = (self.requests, self.now * 1000, groups, last);
+        batch.asked = self.requests;
+        batch.asked_at = self.now * 1000;
+        batch.groups = groups;
+        batch.last = last;
         self.now += duration;
         batch.sent_at = self.now * 1000;
         self.report(UnsolicitedEvent::Operations(batch));
@@ -100,7 +105,8 @@ impl Story {
     fn operation(&mut self, server: u64, kind: OperationKind, outcome: Kind, value: u64) {
         self.now += 5;
         let mut group = OperationGroup::default();
-        (group.client, group.server) = (server, Some(Name::from_prefix_and_number("n", server as usize)));
+        group.client = server;
+        group.server = Some(Name::from_prefix_and_number("n", server as usize));
         group.error = (outcome != Kind::Ok).then(|| "READONLY".into());
         kind.append_to(&mut group.ops, outcome, value, self.now * 1000, (self.now + 20) * 1000);
         self.batch(vec![group], 20, false);
@@ -124,8 +130,10 @@ impl Story {
     fn read(&mut self, servers: &[(bool, &[u64])], seconds: u64) {
         for (address, (writable, values)) in (1..).zip(servers) {
             let mut part = ContentsPart::default();
-            (part.address, part.server) = (address, Some(Name::from_prefix_and_number("n", address as usize)));
-            (part.writable, part.began) = (*writable, self.now * 1000);
+            part.address = address;
+            part.server = Some(Name::from_prefix_and_number("n", address as usize));
+            part.writable = *writable;
+            part.began = self.now * 1000;
             part.ranges = values.iter().map(|value| (*value, *value)).collect();
             part.ranges.sort_unstable();
             self.report(UnsolicitedEvent::Contents(Box::new(part)));

@@ -51,10 +51,8 @@ fn a_pause_excuses_the_old_leader_until_it_can_notice_its_loss() {
         );
     }
     for found in overlap(&[Pause], &pause, (12_010, 20_000)) {
-        let (anomaly, note) = (
-            &found.anomalies[0],
-            "excuses fault 1 (pause), but not what happened from 13.",
-        );
+        let anomaly = &found.anomalies[0];
+        let note = "excuses fault 1 (pause), but not what happened from 13.";
         assert_eq!(found.validity, Invalid);
         assert!(anomaly.explanation.last().unwrap().contains(note), "{found:?}");
         assert!(
@@ -321,7 +319,8 @@ fn a_pause_excuses_only_as_many_effects_as_fit_into_its_time() {
         let header = unless(Guarantee::OrderedEffects, &[Pause]);
         verdict(&header, "ordered-effects", &listed(&events, &rows)).validity
     };
-    let (pause, both_lead) = (fault(1, "pause n1", 500, 2500), "8800..8801 n1 leads 0/1;");
+    let pause = fault(1, "pause n1", 500, 2500);
+    let both_lead = "8800..8801 n1 leads 0/1;";
     assert_eq!(judged(&pause, 2, ""), ValidWithHazards);
     assert_eq!(judged(&fault(1, "pause n3", 100, 300), 2, ""), Invalid);
     assert_eq!(judged(&pause, 200, ""), Unknown);

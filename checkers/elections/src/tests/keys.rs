@@ -126,7 +126,8 @@ fn serving(host: &str, key: &str, from: u64, to: u64) -> String {
 
 #[test]
 fn different_keys_have_different_leaders_and_one_key_has_one() {
-    let (a, b) = (serving("n1", "a", 100, 4000), serving("n2", "b", 150, 4000));
+    let a = serving("n1", "a", 100, 4000);
+    let b = serving("n2", "b", 150, 4000);
     let shards = format!("40 n1 takes a 1/1; 41 n2 takes b 1/1; 42 n1 takes c 1/2; {a} {b}");
     let verdicts = judge(&keyed(""), &history(&keyed_run(&shards, 4500)));
     assert_passes(&verdicts, &["exclusion", "step-down", "progress", "final-agreement"]);
@@ -303,8 +304,11 @@ fn too_many_keys_make_the_verdict_unknown() {
     let mut judge = crate::Judge::new(keyed(""));
     let mut event = history("10 n1 serves a").remove(0);
     for number in 0..=MAX_KEYS {
-        let (key, line) = (number.to_string(), String::new());
-        event.body = UnsolicitedEvent::KeyWorked { key, line }.into_body(name("n1"));
+        event.body = UnsolicitedEvent::KeyWorked {
+            key: number.to_string(),
+            line: String::new(),
+        }
+        .into_body(name("n1"));
         judge.process_event(&event);
     }
     let verdicts = judge.finish();
@@ -323,9 +327,11 @@ type Term = (u64, u64, u64, u64, u64);
 
 /// Returns the history of all keys, or that of one key as a run without keys would have it, with all answers.
 fn generated(terms: &[Term], fault: &str, only: Option<u64>) -> String {
-    let (mut text, mut spans) = (fault.to_string(), Vec::new());
+    let mut text = fault.to_string();
+    let mut spans = Vec::new();
     for (reign, &(key, host, start, length, epoch)) in (1..).zip(terms) {
-        let (from, to) = (start * 100 + 50 + reign, (start + length) * 100 + 70 + reign);
+        let from = start * 100 + 50 + reign;
+        let to = (start + length) * 100 + 70 + reign;
         let overlaps =
             |&(k, h, a, b, ..): &(u64, u64, u64, u64, u64, u64)| (k, h) == (key, host) && a <= to && from <= b;
         if spans.iter().any(overlaps) {

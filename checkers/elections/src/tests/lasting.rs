@@ -7,7 +7,8 @@ use splitbrain_core::Header;
 
 /// Returns whether the phase extender prolongs the phase at the time `now`, after the events of `text` up to then.
 fn prolongs(header: &Header, text: &str, now: u64) -> bool {
-    let (mut phase_extender, now) = (crate::phase_extender(header).unwrap(), Nanos::millis(now));
+    let mut phase_extender = crate::phase_extender(header).unwrap();
+    let now = Nanos::millis(now);
     let events = history(text).into_iter();
     events
         .filter(|event| event.time <= now)
@@ -127,7 +128,9 @@ fn double_work_that_lasts_to_the_end_says_so_and_a_wrong_clock_does_not_excuse_i
 fn a_lock_that_stays_idle_is_a_hazard_and_one_that_is_passed_on_is_not() {
     let turns = |held: u64| {
         let turn = |n: u64| {
-            let (at, host, reign) = (100 + n * 1200, 1 + n % 2, 1 + n / 2);
+            let at = 100 + n * 1200;
+            let host = 1 + n % 2;
+            let reign = 1 + n / 2;
             format!("{at} n{host} elected 0/{reign}; {} n{host} deposed {reign};", at + held)
         };
         run(&String::from_iter((0..4).map(turn)), 5000)
@@ -239,7 +242,8 @@ fn a_long_time_without_a_job_shows_in_the_ticks_and_is_charged_to_one_fault() {
             5100,
         )
     };
-    let (stopped, counted) = (text([0, 0], 0), text([6, 15], 3400));
+    let stopped = text([0, 0], 0);
+    let counted = text([6, 15], 3400);
     check(
         &pool(""),
         "exactly-once",

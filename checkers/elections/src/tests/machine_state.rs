@@ -23,8 +23,13 @@ fn a_pause_of_the_program_hides_no_overlap_of_machines() {
     ));
     for event in &mut events {
         if let Body::Fault(step) = &mut event.body {
-            let (hosts, process, signal) = (vec![name("n1")], name("program"), ProcessSignal::Stop);
-            step.action = Action::Signal { hosts, process, signal };
+            let hosts = vec![name("n1")];
+            let process = name("program");
+            step.action = Action::Signal {
+                hosts,
+                process,
+                signal: ProcessSignal::Stop,
+            };
         }
     }
     let judged = |header: &Header| {

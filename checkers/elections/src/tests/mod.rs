@@ -186,7 +186,8 @@ fn parse_line(client: u32, words: &str) -> Parsed {
         ),
         "aborted" => note(Process::Control, Body::Aborted { why: w.rest() }),
         "aim" => {
-            let (fault, hit) = (w.number() as u32, w.next());
+            let fault = w.number() as u32;
+            let hit = w.next();
             let hit: TargetMatch = serde_json::from_str(&format!("{hit:?}")).unwrap();
             let target = w.0.next().map_or(Target::Leader, |t| t.parse().unwrap());
             let why = String::new();
@@ -199,7 +200,8 @@ fn parse_line(client: u32, words: &str) -> Parsed {
             note(Process::Nemesis, body)
         }
         "fault" => {
-            let (fault, kind) = (w.number() as u32, w.next());
+            let fault = w.number() as u32;
+            let kind = w.next();
             let kind: FaultKind = serde_json::from_str(&format!("{kind:?}")).unwrap();
             let hosts = vec![name(w.next())];
             let action = match kind {
@@ -232,14 +234,18 @@ fn parse_line(client: u32, words: &str) -> Parsed {
             fault_step(fault, kind, hosts, action, Body::Fault, w.rest())
         }
         "heal" => {
-            let (fault, mut hosts, mut end) = (w.number() as u32, vec![], w.rest());
+            let fault = w.number() as u32;
+            let mut hosts = vec![];
+            let mut end = w.rest();
             if let Some(resumed) = end.strip_prefix("resume ") {
                 let (host, rest) = resumed.split_once(' ').unwrap_or((resumed, ""));
-                (hosts, end) = (vec![name(host)], rest.to_string());
+                hosts = vec![name(host)];
+                end = rest.to_string();
             }
             let mut action = Action::Resume { hosts: hosts.clone() };
             if let Some(started) = end.strip_prefix("start ") {
-                (hosts, end) = (vec![name(started)], String::new());
+                hosts = vec![name(started)];
+                end = String::new();
                 action = Action::Start { hosts: hosts.clone() };
             }
             fault_step(fault, FaultKind::Pause, hosts, action, Body::Heal, end)
@@ -417,7 +423,8 @@ pub(super) fn history(text: &str) -> Vec<Event> {
     for (client, line) in lines.enumerate() {
         let (times, words) = line.split_once(' ').unwrap_or_else(|| panic!("{line:?}"));
         let (begin, end) = times.split_once("..").unwrap_or((times, times));
-        let (begin, end): (u64, u64) = (begin.parse().unwrap(), end.parse().unwrap());
+        let begin: u64 = begin.parse().unwrap();
+        let end: u64 = end.parse().unwrap();
         let (process, body, ended) = parse_line(client as u32, words);
         let operation = matches!(process, Process::Client(_)) || matches!(body, Body::Fault(_) | Body::Heal(_));
         raw.push((begin, process, if operation { Kind::Invoke } else { Kind::Info }, body));
@@ -449,7 +456,8 @@ pub(super) fn verdict(header: &Header, checker: &str, text: &str) -> Verdict {
 
 /// Judges a history. Asserts that no checker depends on an event outside of its topics.
 pub(super) fn judge(header: &Header, events: &[Event]) -> Vec<Verdict> {
-    let (verdicts, mut reference) = (super::judge(header, events), crate::Judge::without_topics(header));
+    let verdicts = super::judge(header, events);
+    let mut reference = crate::Judge::without_topics(header);
     events.iter().for_each(|event| reference.process_event(event));
     assert_eq!(verdicts, reference.finish());
     verdicts

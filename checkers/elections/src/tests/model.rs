@@ -125,8 +125,13 @@ impl Model {
     /// Generates a complete history of `steps` steps.
     pub fn run(&mut self, steps: u64) -> Vec<Event> {
         for host in 0..3 {
-            let (host, incarnation) = (self.hosts[host].name, 1);
-            self.put(0, Process::Host(host), Kind::Info, Body::Started { host, incarnation });
+            let host = self.hosts[host].name;
+            self.put(
+                0,
+                Process::Host(host),
+                Kind::Info,
+                Body::Started { host, incarnation: 1 },
+            );
         }
         self.phase(RunPhase::Setup);
         self.now = 10_000;
@@ -214,7 +219,8 @@ impl Model {
             h.known = term;
             h.reigns += 1;
             h.leader = Some(h.name);
-            let (name, reign) = (h.name, Reign(h.reigns));
+            let name = h.name;
+            let reign = Reign(h.reigns);
             h.lead = Some(Lead {
                 epoch: term,
                 reign: h.reigns,
@@ -236,7 +242,8 @@ impl Model {
         let h = &mut self.hosts[host];
         h.leader = None;
         let Some(lead) = h.lead.take() else { return };
-        let (host_name, reign) = (h.name, Reign(lead.reign));
+        let host_name = h.name;
+        let reign = Reign(lead.reign);
         let why = "heard of a higher term".to_string();
         self.say(
             host,
@@ -284,7 +291,10 @@ impl Model {
                 *kind = Kind::Info;
                 match body {
                     Body::Observe { answer, .. } => *answer = None,
-                    Body::Write { token, seq, .. } => (*token, *seq) = (None, None),
+                    Body::Write { token, seq, .. } => {
+                        *token = None;
+                        *seq = None;
+                    }
                     _ => {}
                 }
             }
@@ -312,8 +322,10 @@ impl Model {
         h.leader = None;
         h.applied = looks_back.min(h.applied);
         h.known = looks_back;
-        (h.said, h.ready) = (at, at);
-        let (host, incarnation) = (h.name, h.incarnation);
+        h.said = at;
+        h.ready = at;
+        let host = h.name;
+        let incarnation = h.incarnation;
         self.put(at, Process::Host(host), Kind::Info, Body::Started { host, incarnation });
     }
 
@@ -355,7 +367,8 @@ impl Model {
             return;
         };
         self.clients += 1;
-        let (client, value) = (self.clients, u64::from(self.clients));
+        let client = self.clients;
+        let value = u64::from(self.clients);
         let name = self.hosts[host].name;
         self.put(
             self.now,
@@ -385,19 +398,20 @@ impl Model {
         arrived.sort_by_key(|s| s.arrives);
         for sent in arrived {
             self.storage_said = (now + self.chance.below(DELAY)).max(self.storage_said);
-            let (token, by) = (Token(sent.token), self.hosts[sent.host].name);
+            let token = Token(sent.token);
+            let by = self.hosts[sent.host].name;
             let value = sent.value;
             let accepted = !self.fenced || sent.token >= self.highest;
             self.highest = self.highest.max(sent.token);
             let highest = Token(self.highest);
             let (line, end) = if accepted {
                 self.seq += 1;
-                let (seq, base) = (self.seq, sent.base);
+                let seq = self.seq;
                 let line = Body::Stored {
                     seq,
                     token,
                     value,
-                    base,
+                    base: sent.base,
                     by,
                 };
                 (line, (Kind::Ok, written(by, value, Some((token, seq)))))
@@ -430,7 +444,8 @@ impl Model {
             return;
         }
         h.applied += 1;
-        let (name, index) = (h.name, h.applied);
+        let name = h.name;
+        let index = h.applied;
         self.say(
             host,
             Body::Applied {
@@ -463,7 +478,8 @@ impl Model {
         self.begin_reigns();
         let name = self.hosts[leader].name;
         for h in &mut self.hosts {
-            (h.known, h.leader) = (self.term, Some(name));
+            h.known = self.term;
+            h.leader = Some(name);
         }
         self.now += 3 * DELAY;
         self.phase(RunPhase::Final);

@@ -62,7 +62,8 @@ pub(super) fn working(host: &str, from: u64, to: u64) -> String {
 
 #[test]
 fn work_that_alternates_is_a_violation() {
-    let (n1, n2) = (working("n1", 100, 3000), working("n2", 1050, 3000));
+    let n1 = working("n1", 100, 3000);
+    let n2 = working("n2", 1050, 3000);
     let text = format!("50 n1 elected 0/1; 900 n1 deposed 1; 1000 n2 elected 0/1; {n1} {n2}");
     check(WORK, &text, Validity::Invalid, "n1 and n2 both did the work 'synced'");
     assert_eq!(verdict(&observed_header(), WORK, &text).total_anomalies, 1);
@@ -78,7 +79,8 @@ fn the_duration_of_double_work_begins_when_both_hosts_work() {
 
 #[test]
 fn late_lines_and_early_lines_are_no_overlap() {
-    let (n1, n2) = (working("n1", 100, 1000), working("n2", 1050, 9000));
+    let n1 = working("n1", 100, 1000);
+    let n2 = working("n2", 1050, 9000);
     let handover = format!("50 n1 elected 0/1; 1000 n2 elected 0/1; {n1} {n2}");
     // The old leader flushes a buffer, long after its successor began.
     let flush = "4000..4010 n1 follows; 5000 n1 works; 5001 n1 works; 5002 n1 works";
@@ -91,7 +93,8 @@ fn late_lines_and_early_lines_are_no_overlap() {
     }
     // Each new leader works for a second before it shows its election.
     let reign = |n: u64| {
-        let (host, from) = (["n1", "n2"][n as usize % 2], 2000 * n);
+        let host = ["n1", "n2"][n as usize % 2];
+        let from = 2000 * n;
         format!(
             "{} {} {host} elected 0/{};",
             working(host, from, from + 1900),

@@ -159,7 +159,8 @@ fn the_final_leader_has_all_acknowledged_rows() {
         let agreed = "60..61 n1 leads 7/1; 60..61 n2 follows 7 n1; 60..61 n3 follows 7 n1";
         format!("5 n1 elected 7/1; 10..11 n1 inserts 1; {inserts}; 50 phase final; {agreed}; {scans}")
     };
-    let (checker, scan) = ("durable-writes", "70..80 n1 scans; 75 n1 rows 1");
+    let checker = "durable-writes";
+    let scan = "70..80 n1 scans; 75 n1 rows 1";
     valid(checker, &run("20..21 n2 inserts 2", &format!("{scan}; 76 n1 rows 2")));
     valid(checker, &run("20..21 n2 may-insert 2", scan));
     // The scan may have read the table before this insert.

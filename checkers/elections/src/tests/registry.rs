@@ -60,7 +60,8 @@ impl Checker for OneElection {
     fn process_event(&mut self, event: &Event, state: &State) {
         if let (Some(belief), 2..) = (&state.belief_from_event, state.beliefs.reigns().len()) {
             let story = vec![format!("{} was elected too.", belief.host)];
-            let (title, evidence) = ("two elections".to_string(), [event.position()]);
+            let title = "two elections".to_string();
+            let evidence = [event.position()];
             let found = fact(Guarantee::LeaderPerEpoch, title, story, &evidence, &[belief.host]);
             self.0.add(found);
         }

@@ -253,7 +253,10 @@ fn second_believer(events: &[Event], _: &mut Chance) -> Option<Vec<Event>> {
     let mut copies: Vec<(usize, Event)> = [first, asked, last].map(|i| (i, events[i].clone())).to_vec();
     for (_, copy) in &mut copies {
         match &mut copy.body {
-            Body::Elected { host, epoch, .. } => (*host, epoch.0) = (super::name(usurper), epoch.0 + 1),
+            Body::Elected { host, epoch, .. } => {
+                *host = super::name(usurper);
+                epoch.0 = epoch.0 + 1;
+            }
             Body::Observe { host, answer } => {
                 *host = super::name(usurper);
                 copy.process = splitbrain_core::Process::Client(1_000_000);

@@ -36,7 +36,8 @@ fn is_missed(header: &Header, text: &str) -> bool {
 }
 
 fn is_held(header: &Header, text: &str, now: u64) -> bool {
-    let (mut phase_extender, now) = (crate::phase_extender(header).unwrap(), Nanos::millis(now));
+    let mut phase_extender = crate::phase_extender(header).unwrap();
+    let now = Nanos::millis(now);
     history(text)
         .iter()
         .filter(|it| it.time <= now)
@@ -75,7 +76,8 @@ fn each_shape_needs_a_successor() {
     ] {
         let awaits = awaiting(header.clone());
         for fault in ["pause n1", "kill n1", "partition n1"] {
-            let (stuck, replaced) = (removed(fault, leads), removed(fault, &format!("{leads}; {successor}")));
+            let stuck = removed(fault, leads);
+            let replaced = removed(fault, &format!("{leads}; {successor}"));
             assert!(is_missed(&awaits, &stuck), "{fault}: {leads}");
             assert!(
                 !is_missed(&awaits, &replaced) && !is_missed(&header, &stuck),
@@ -104,7 +106,8 @@ fn a_partition_removes_no_leader_from_a_shared_folder() {
 
 #[test]
 fn nobody_must_take_over_without_a_majority_or_from_a_standby() {
-    let (three, leads) = (awaiting(unkeyed("")), "50 n1 elected 0/1");
+    let three = awaiting(unkeyed(""));
+    let leads = "50 n1 elected 0/1";
     let mut pair = three.clone();
     pair.hosts.pop();
     let alone = removed(
@@ -177,9 +180,9 @@ fn a_run_without_a_fault_accuses_nobody_of_a_failed_recovery() {
 
 #[test]
 fn only_a_clean_takeover_ends_a_fault_early() {
-    let (mut header, end_early) = (unkeyed(""), Some(vec![1]));
+    let mut header = unkeyed("");
     header.plan = Written {
-        end_early,
+        end_early: Some(vec![1]),
         ..Written::default()
     }
     .over(header.plan);

@@ -153,7 +153,8 @@ fn an_addition_without_an_answer_may_be_repeated_by_its_retry() {
         let fields = format!("job=a to=n3 change={change}");
         write("n1", 100, &format!("{fields} outcome=info")) + &write("n1", 200, &fields) + fault
     };
-    let (before, during) = ("10..20 fault 1 kill n3", "101..102 fault 1 kill n3");
+    let before = "10..20 fault 1 kill n3";
+    let during = "101..102 fault 1 kill n3";
     check(
         &observe,
         "exactly-once",
@@ -173,7 +174,8 @@ fn an_addition_without_an_answer_may_be_repeated_by_its_retry() {
 
 #[test]
 fn a_job_may_have_one_accepted_write_of_each_pattern() {
-    let (once, mut observe) = ("exactly-once", json!({"writes": ["SET (?P<job>.)", "DEL (?P<job>.)"]}));
+    let once = "exactly-once";
+    let mut observe = json!({"writes": ["SET (?P<job>.)", "DEL (?P<job>.)"]});
     let text = |fields| write("n1", 100, "job=a") + &write("n2", 200, fields);
     check(&observe, once, &text("job=a"), Invalid, "job a ran on n1 and n2");
     for fields in ["job=b", "job=a outcome=fail", "job=a pattern=1", "job=a database=north"] {
@@ -228,10 +230,8 @@ fn a_write_without_a_known_outcome_proves_nothing_about_its_job() {
         let text = write("n1", 100, "job=a") + &write("n2", 200, &format!("outcome=info {fields}")) + more;
         check(&observe, "exactly-once", &text, validity, words);
     };
-    let (fault, note) = (
-        "150..160 fault 1 kill n1",
-        "1 job may have run twice; 1 write has no known outcome",
-    );
+    let fault = "150..160 fault 1 kill n1";
+    let note = "1 job may have run twice; 1 write has no known outcome";
     once("job=a", "", Unknown, "job a may have run twice");
     once("job=a undecided=yes", "", Unknown, "the SET of n2");
     once(

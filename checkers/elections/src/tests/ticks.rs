@@ -89,7 +89,8 @@ fn a_job_can_be_caught_up() {
 
 #[test]
 fn a_skip_during_a_job_proves_no_repetition() {
-    let (header, again) = (pool(SCHEDULE), "1200 n1 skips 600; 1300 n3 starts b");
+    let header = pool(SCHEDULE);
+    let again = "1200 n1 skips 600; 1300 n3 starts b";
     check(
         &header,
         "exactly-once",

@@ -198,7 +198,8 @@ fn each_mistake_with_the_election_lock_has_its_own_checker() {
 
 #[test]
 fn a_witness_without_contact_proves_nothing() {
-    let (mut header, text) = (observed_header(), "1 s1 witness lost; 50 n1 elected 0/1");
+    let mut header = observed_header();
+    let text = "1 s1 witness lost; 50 n1 elected 0/1";
     assert!(check("locked-work", text, Validity::Valid, "s1 had no contact: refused").does_not_apply);
     let deploy = r#"{"candidate":{"observe":{"work":"x"}},"promises":{"locked-work":"always"}}"#;
     header.plan.deploy = serde_json::from_str(deploy).unwrap();

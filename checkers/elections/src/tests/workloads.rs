@@ -31,7 +31,8 @@ pub(super) fn parse(asked: Process, host: Name, word: &str, w: &mut Words) -> Pa
         }
         "holds" => {
             let body = |reign, token| Body::Acquire { host, reign, token };
-            let (reign, token) = (Reign(w.number()), Token(w.prefixed("t")));
+            let reign = Reign(w.number());
+            let token = Token(w.prefixed("t"));
             (
                 asked,
                 body(None, None),
@@ -57,7 +58,8 @@ pub(super) fn parse(asked: Process, host: Name, word: &str, w: &mut Words) -> Pa
             (asked, body.clone(), Some((end(w), body)))
         }
         "swaps" => {
-            let (from, to) = (w.next().parse().ok(), w.number());
+            let from = w.next().parse().ok();
+            let to = w.number();
             let body = Body::Cas { host, from, to };
             (asked, body.clone(), Some((end(w), body)))
         }

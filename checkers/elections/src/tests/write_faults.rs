@@ -14,7 +14,8 @@ pub(super) fn planned() -> Header {
 
 /// Parses `fault`, `heal`, `unread`, or a write such as `n1 held` and `n1 ok fault=1 token=5`.
 fn event(kind: WriteFault, index: u64, line: &str) -> Event {
-    let (time, words) = (Nanos::secs(index + 1), Vec::from_iter(line.split(' ')));
+    let time = Nanos::secs(index + 1);
+    let words = Vec::from_iter(line.split(' '));
     let step = FaultStep {
         fault: 1,
         kind: FaultKind::Connection,
@@ -41,7 +42,9 @@ fn event(kind: WriteFault, index: u64, line: &str) -> Event {
                 "sent": time, "ended": time,
             });
             if words[1] == "held" {
-                (write["event"], write["outcome"], write["fault"]) = (json!("write-held"), json!("info"), json!(1));
+                write["event"] = json!("write-held");
+                write["outcome"] = json!("info");
+                write["fault"] = json!(1);
             }
             for (key, value) in words.iter().filter_map(|word| word.split_once('=')) {
                 write[key] = value.parse().unwrap_or(json!(value));

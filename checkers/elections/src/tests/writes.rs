@@ -45,7 +45,8 @@ fn isolated(others: &[&str], interval: usize, rest: &str) -> Validity {
 
 #[test]
 fn an_isolated_server_must_refuse_inserts_after_the_promised_time() {
-    let (all, late) = (["n2", "n3"], "2000..2005 n1 inserts 7");
+    let all = ["n2", "n3"];
+    let late = "2000..2005 n1 inserts 7";
     assert_eq!(isolated(&all, 100, late), Validity::Invalid);
     assert_eq!(isolated(&["n2"], 100, late), Validity::Valid, "n1 still reaches n3");
     assert_eq!(isolated(&all, 700, late), Validity::Unknown, "n1 hardly runs");

@@ -113,7 +113,8 @@ fn alone(state: &State) -> Verdict {
 
 /// Returns `true` if a fault explains that `next` follows `first` soon.
 fn is_disturbed(first: &Turn, next: &Turn, period: Nanos, state: &State) -> bool {
-    let (from, to) = (first.end.earliest, next.end.latest);
+    let from = first.end.earliest;
+    let to = next.end.latest;
     let breaks_off = |fault: &LoggedFault| match fault.kind {
         FaultKind::Clock => fault.is_active_in(from - period, to),
         _ => fault.is_active_in(from, to) && touches(state, fault, &[first.host]),
@@ -125,7 +126,9 @@ fn is_disturbed(first: &Turn, next: &Turn, period: Nanos, state: &State) -> bool
 
 fn period(state: &State) -> Verdict {
     let period = state.header.plan.deploy.period.unwrap_or_default();
-    let (mut findings, mut gaps, mut of_one_host) = (Findings::default(), 0, 0);
+    let mut findings = Findings::default();
+    let mut gaps = 0;
+    let mut of_one_host = 0;
     for (key, mut turns, _) in turns_of(state) {
         turns.retain(|turn| turn.is_beat && turn.outcome() == WriteOutcome::Ok);
         let mut lateness = Nanos::ZERO;
@@ -139,9 +142,11 @@ fn period(state: &State) -> Verdict {
             if gap * 2 >= period {
                 continue;
             }
-            let (host, other) = (next.host, first.host);
+            let host = next.host;
+            let other = first.host;
             let title = format!("{host} took its turn at most {gap} after that of {other}, but the period is {period}");
-            let (story, evidence) = (vec![tell_end(first), tell_end(next)], [first.end.at, next.end.at]);
+            let story = vec![tell_end(first), tell_end(next)];
+            let evidence = [first.end.at, next.end.at];
             let found = fact(Guarantee::Period, of_key(key, title), story, &evidence, &[host, other]);
             of_one_host += u64::from(host == other);
             findings.add(match catches_up || is_disturbed(first, next, period, state) {

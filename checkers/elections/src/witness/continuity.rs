@@ -58,9 +58,11 @@ fn gaps<'a>(lock: &'a ElectionLock<'a>, state: &'a State) -> Vec<Gap<'a>> {
     let line_delay = (state.header.plan.deploy.judged_signal()).map_or(Nanos::ZERO, Observe::line_delay);
     let mut newest = BTreeMap::new();
     let gap = |after: &'a Hold<'a>| {
-        let (server, granted) = (after.grant.server, after.grant.from());
+        let server = after.grant.server;
+        let granted = after.grant.from();
         let before = newest.insert(server, after)?;
-        let (end, losses) = (before.grant.end()?, &state.grants.witnesses().get(&server)?.losses);
+        let end = before.grant.end()?;
+        let losses = &state.grants.witnesses().get(&server)?.losses;
         let is_watched = !after.grant.is_found() && !losses.iter().any(|at| (end.0..granted).contains(at));
         // After a jump of the server's clock, the age of an expiry reaches back beyond the last renewal.
         let renewed = before.grant.events.iter().rfind(|(_, it)| !it.change.is_end());
@@ -86,7 +88,8 @@ fn gaps<'a>(lock: &'a ElectionLock<'a>, state: &'a State) -> Vec<Gap<'a>> {
 impl Gap<'_> {
     /// Returns `true` if a fault explains the end of the first grant.
     fn is_loss(&self, state: &State) -> bool {
-        let ((at, event), grant) = (self.end, self.before.grant);
+        let (at, event) = self.end;
+        let grant = self.before.grant;
         let explains = |fault: &LoggedFault| {
             fault.from >= began(grant) && fault.is_active_in(at.time - notice_time(state), at.time)
         };
@@ -128,8 +131,11 @@ impl Gap<'_> {
     }
 
     fn describe(&self, state: &State) -> Anomaly {
-        let (host, elected, (ended, event)) = (self.reign.host, self.reign.first_evidence, self.end);
-        let (server, granted) = (self.after.grant.server, self.after.grant.from());
+        let host = self.reign.host;
+        let elected = self.reign.first_evidence;
+        let (ended, event) = self.end;
+        let server = self.after.grant.server;
+        let granted = self.after.grant.from();
         let verb = if event.change == LockChange::Expired {
             "expired"
         } else {

@@ -45,7 +45,9 @@ const RISES: usize = 3;
 struct LockUse(Guarantee, fn(&ElectionLock, &Grant, Name) -> Option<Fact>, &'static str);
 
 fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Fact> {
-    let (holder, key, server) = (grant.holder?, lock.key, grant.server);
+    let holder = grant.holder?;
+    let key = lock.key;
+    let server = grant.server;
     grant.events.iter().find_map(|(at, event)| {
         let sender = event.sender.filter(|sender| *sender != holder)?;
         let verb = match event.change {
@@ -67,7 +69,8 @@ fn missing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fa
     // The first leader may also create keys that are no locks.
     let is_lock = is_lock_name(lock.key) || lock.holds.iter().any(|hold| hold.holder.is_some_and(|it| it != holder));
     let first = (grant.events.iter()).position(|(_, event)| event.permanent && is_lock)?;
-    let (key, at) = (lock.key, grant.events[first].0);
+    let key = lock.key;
+    let at = grant.events[first].0;
     let later = grant.events[first..].iter().find(|(_, event)| event.ttl.is_some());
     let mut story = vec![format!(
         "{} showed the lock without an expiry (#{}).",
@@ -111,7 +114,8 @@ impl Checker for LockUse {
     fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let (LockUse(guarantee, find, clean), locks) = (*self, election_locks(state));
+        let LockUse(guarantee, find, clean) = *self;
+        let locks = election_locks(state);
         let mut events = (locks.iter().flat_map(|lock| &lock.holds)).flat_map(|hold| &hold.grant.events);
         if locks.is_empty() {
             return without_lock(state, guarantee);
@@ -122,7 +126,9 @@ impl Checker for LockUse {
                 false => Verdict::not_applicable(guarantee.name(), why),
             };
         }
-        let (mut anomalies, mut known, mut total) = (Vec::new(), BTreeSet::new(), 0);
+        let mut anomalies = Vec::new();
+        let mut known = BTreeSet::new();
+        let mut total = 0;
         for lock in &locks {
             for (holder, found) in
                 (lock.holds.iter()).filter_map(|it| Some((it.holder, find(lock, it.grant, it.holder?)?)))

@@ -133,8 +133,11 @@ impl Trespass<'_> {
     }
 
     fn story(&self) -> (Vec<String>, Vec<Position>) {
-        let (Trespass { host, rival, .. }, grant, line) = (self, self.grants[0], self.lines[0]);
-        let (server, loss) = (grant.server, self.loss(grant));
+        let Trespass { host, rival, .. } = self;
+        let grant = self.grants[0];
+        let line = self.lines[0];
+        let server = grant.server;
+        let loss = self.loss(grant);
         let mut story = Vec::from_iter(loss.map(|(at, event)| match (event.change, event.sender) {
             (LockChange::Expired, _) => format!("The lock of {host} expired (#{}).", at.index),
             (_, Some(sender)) => format!("{sender} released the lock of {host} (#{}).", at.index),
@@ -154,14 +157,16 @@ impl Trespass<'_> {
     }
 
     fn describe(&self, state: &State) -> Anomaly {
-        let (Trespass { host, rival, lines, .. }, (story, evidence)) = (self, self.story());
+        let Trespass { host, rival, lines, .. } = self;
+        let (story, evidence) = self.story();
         let granted = self
             .grants
             .iter()
             .map(|grant| grant.from().time)
             .max()
             .unwrap_or_default();
-        let (last, key) = (lines[lines.len() - 1].at.time, self.lock.key);
+        let last = lines[lines.len() - 1].at.time;
+        let key = self.lock.key;
         let title = format!(
             "{host} worked until {} after {rival} got the lock '{key}'",
             last - granted
@@ -178,9 +183,11 @@ impl Trespass<'_> {
             Some((line.earliest, line.at.time))
         };
         if lines.iter().all(|it| it.is_write && it.earliest <= lines[0].at.time) {
-            (found.kind, found.title) = (Kind::BriefTrespass, found.title + ", with one late write");
+            found.kind = Kind::BriefTrespass;
+            found.title = found.title + ", with one late write";
         } else if next(Nanos::ZERO).is_none() {
-            (found.kind, found.title) = (Kind::BriefTrespass, found.title + ", before it had to notice the loss");
+            found.kind = Kind::BriefTrespass;
+            found.title = found.title + ", before it had to notice the loss";
         }
         let rivals = Rivals {
             hosts: vec![*host, *rival],

@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 const WATCH_DELAY: Nanos = Nanos::millis(200);
 
 fn of_hold(hold: &Hold, lock: &ElectionLock, lines: &BTreeMap<Name, Vec<&Line>>, state: &State) -> Option<f64> {
-    let (holder, (at, event)) = (hold.holder?, hold.grant.end()?);
+    let holder = hold.holder?;
+    let (at, event) = hold.grant.end()?;
     let age = match state
         .grants
         .witnesses()
@@ -25,7 +26,8 @@ fn of_hold(hold: &Hold, lock: &ElectionLock, lines: &BTreeMap<Name, Vec<&Line>>,
         None | Some(LockServer::Redis | LockServer::Postgres | LockServer::MySql | LockServer::MongoDb) => event.age,
         Some(_) => event.age.min(WATCH_DELAY),
     };
-    let (end, faults) = (at.time - age, state.fault_log.faults());
+    let end = at.time - age;
+    let faults = state.fault_log.faults();
     let is_cut = |fault: &LoggedFault| fault.kind == FaultKind::Partition && fault.is_active_in(end, end);
     let is_timeout =
         event.change == LockChange::Expired || (event.change == LockChange::Ended && faults.iter().any(is_cut));

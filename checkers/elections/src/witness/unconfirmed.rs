@@ -34,7 +34,9 @@ fn promised_until(grant: &Grant, time: Nanos) -> Nanos {
 }
 
 fn overstay(reign: &ReignInterval, fault: &LoggedFault, grants: &[&Grant], state: &State) -> Option<Anomaly> {
-    let (host, elected, last) = (reign.host, reign.first_evidence, reign.definitely_led_until());
+    let host = reign.host;
+    let elected = reign.first_evidence;
+    let last = reign.definitely_led_until();
     let own = grants.iter().filter(|grant| grant.holder.is_none_or(|it| it == host));
     let promised = own.map(|grant| promised_until(grant, fault.from + NEAR)).max()?;
     let limit = promised.max(fault.from + state.header.failure_timeout() * 3) + NEAR + state.scheduling_delay;
@@ -58,7 +60,8 @@ fn overstay(reign: &ReignInterval, fault: &LoggedFault, grants: &[&Grant], state
 }
 
 fn judge(state: &State) -> Verdict {
-    let (faults, mut found) = (state.fault_log.faults().iter(), Vec::new());
+    let faults = state.fault_log.faults().iter();
+    let mut found = Vec::new();
     let mut stops = faults
         .filter(|it| matches!(it.action, Action::Kill { .. } | Action::Pause { .. }))
         .peekable();

@@ -28,7 +28,9 @@ pub fn generate(shape: Shape, seed: u64) -> Vec<Call<RegisterOp>> {
     let mut calls: Vec<Call<RegisterOp>> = Vec::with_capacity(shape.operations as usize);
     let mut clients: Vec<Option<Open>> = (0..shape.clients).map(|_| None).collect();
     let mut late: Vec<u32> = Vec::new();
-    let (mut state, mut position, mut written) = (NIL, 0, 0);
+    let mut state = NIL;
+    let mut position = 0;
+    let mut written = 0;
     let mut open = 0;
     while (calls.len() as u32) < shape.operations || open > 0 {
         if !late.is_empty() && rng.random_ratio(1, 50) {

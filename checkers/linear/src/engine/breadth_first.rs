@@ -116,7 +116,9 @@ impl<'a, M: Model, B: BitSet> BreadthFirst<'a, M, B> {
             self.max_pending + 1
         };
         self.jit = Jit::new(self.model, self.with_order, self.max_pending);
-        (self.dropped, self.position, self.completing) = (false, 0, None);
+        self.dropped = false;
+        self.position = 0;
+        self.completing = None;
     }
 
     fn out_of_memory(&self, bytes: usize) -> String {

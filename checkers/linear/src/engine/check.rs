@@ -108,7 +108,8 @@ fn take_turns<M: Model, B: BitSet>(
     let mut depth: Option<DepthFirst<M>> = None;
     let mut use_depth = timeline.width <= depth_first::SLOTS;
     let mut reasons = Vec::new();
-    let (mut turn, mut steps) = (FIRST_TURN.min(limits.steps).max(1), 0);
+    let mut turn = FIRST_TURN.min(limits.steps).max(1);
+    let mut steps = 0;
     let mut first_turn = match timeline.pending {
         0 if turn == FIRST_TURN => FIRST_TURN_WITHOUT_PENDING,
         _ => turn,
@@ -135,7 +136,8 @@ fn take_turns<M: Model, B: BitSet>(
             match outcome {
                 Some(Outcome::Unknown(reason)) => {
                     reasons.push(reason);
-                    (depth, use_depth) = (None, false);
+                    depth = None;
+                    use_depth = false;
                 }
                 Some(outcome) => return CheckResult::new("depth-first", outcome, steps),
                 None => {}

@@ -96,7 +96,8 @@ fn bisect<M: Model>(model: &M, calls: &[Call<M::Op>], limits: &Limits) -> Option
     let completed = (0..).zip(calls).filter(|(_, call)| call.is_completed_call());
     let mut completions: Vec<(u32, u32)> = completed.map(|(n, call)| (call.end, n)).collect();
     completions.sort_unstable();
-    let (mut valid, mut invalid) = (0, completions.len());
+    let mut valid = 0;
+    let mut invalid = completions.len();
     while invalid - valid > 1 {
         let middle = valid + (invalid - valid) / 2;
         let (_, prefix) = prefix(model, calls, completions[middle - 1].0);

@@ -100,7 +100,9 @@ impl<'a, M: Model> DepthFirst<'a, M> {
                 continue;
             }
             top.next_choice += 1;
-            let (node, choice, start) = (top.node, top.next_choice as usize - 1, top.end as usize);
+            let node = top.node;
+            let choice = top.next_choice as usize - 1;
+            let start = top.end as usize;
             let Some((mut next, call)) = self.search.successor(&node, choice) else {
                 continue;
             };

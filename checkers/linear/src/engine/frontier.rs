@@ -32,7 +32,8 @@ impl<M: Model, B: BitSet> Jit<'_, M, B> {
         }
         // `tail` contains the last write and all later calls, because other calls can still be inserted before this
         // write.
-        let (mut order, mut tail): (Vec<u32>, Vec<u32>) = (Vec::new(), Vec::new());
+        let mut order: Vec<u32> = Vec::new();
+        let mut tail: Vec<u32> = Vec::new();
         for step in steps.iter().rev() {
             match step.placement {
                 Placement::BeforeLastOverwrite => order.push(step.call),
@@ -63,7 +64,8 @@ impl<M: Model, B: BitSet> Jit<'_, M, B> {
         let updates = self.open.without(self.read_only).without(self.overwriting);
         sort_into_groups(&mut self.frontier, updates);
         let mut frontier = std::mem::take(&mut self.frontier);
-        let (mut kept, mut group) = (0, 0);
+        let mut kept = 0;
+        let mut group = 0;
         for i in 0..frontier.len() {
             let config = frontier[i];
             if kept > 0 {

@@ -23,7 +23,8 @@ pub(super) struct Numbered<'a> {
 impl<'a> Numbered<'a> {
     /// Converts `model` and `calls` to use numbered operations. The conversion does not change which orders are valid.
     pub(super) fn new<M: Model>(model: &'a M, calls: &'a [Call<M::Op>]) -> (Numbered<'a>, Vec<Call<u32>>) {
-        let (mut ops, mut properties) = (Vec::new(), Vec::new());
+        let mut ops = Vec::new();
+        let mut properties = Vec::new();
         let mut numbered = Vec::from_iter(calls.iter().map(|&Call { begin, end, .. }| Call { op: 0, begin, end }));
         for index in sorted_indexes(calls.len(), &|a, b| calls[a].op.cmp(&calls[b].op)) {
             let op = &calls[index].op;

@@ -98,7 +98,8 @@ impl<O: Clone + Ord> PendingCalls<O> {
         if a == b || a == 0 {
             return true;
         }
-        let (a, b) = (&self.counts[a as usize], &self.counts[b as usize]);
+        let a = &self.counts[a as usize];
+        let b = &self.counts[b as usize];
         a.len() <= b.len() && a.iter().zip(b).all(|(a, b)| a <= b)
     }
 

@@ -23,13 +23,15 @@ pub(crate) fn has_stale_read<M: Model>(model: &M, calls: &[Call<M::Op>]) -> bool
         until.0 = START;
     }
     // The latest begin of a completed call with its state, and the latest begin of a completed call with another state.
-    let (mut latest, mut latest_other) = ((START, model.initial_state()), 0);
+    let mut latest = (START, model.initial_state());
+    let mut latest_other = 0;
     // For each read, the latest start time of an earlier call that left the object in a different state.
     let mut replaced_at = vec![0; calls.len()];
     for event in (0..timeline.len()).map(|n| timeline.event(n, calls)) {
         let (Event::Invoke(n) | Event::InvokePending(n) | Event::Complete(n)) = event;
         let Call { op, begin, end } = &calls[n as usize];
-        let (required, produced) = (model.required_state(op), model.resulting_state(op));
+        let required = model.required_state(op);
+        let produced = model.resulting_state(op);
         if event != Event::Complete(n) {
             replaced_at[n as usize] = if required == Some(latest.1) {
                 latest_other

@@ -221,7 +221,8 @@ fn long_histories_with_many_pending_writes_are_decided() {
         assert!(matches!(outcome(&calls), Outcome::Linearizable(_)), "seed {seed}");
         // The changed read returns a value that was overwritten long before.
         let reads: Vec<usize> = (0..calls.len()).filter(|c| matches!(calls[*c].op, Read(_))).collect();
-        let (early, late) = (reads[reads.len() / 2], reads[reads.len() / 2 + 40]);
+        let early = reads[reads.len() / 2];
+        let late = reads[reads.len() / 2 + 40];
         assert_ne!(calls[early].op, calls[late].op, "seed {seed}");
         calls[late].op = calls[early].op;
         let stale = outcome(&calls);
@@ -376,7 +377,8 @@ fn the_online_checker_agrees_with_the_engines() {
     let mut invalid = 0;
     for seed in 0..20_000 {
         let calls = random(seed, register_op);
-        let (expected, found) = (outcome(&calls), check_online(&Register, &calls));
+        let expected = outcome(&calls);
+        let found = check_online(&Register, &calls);
         let is_same = matches!(
             (&expected, &found),
             (Outcome::Linearizable(_), Outcome::Linearizable(None))

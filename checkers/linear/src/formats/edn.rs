@@ -130,7 +130,8 @@ impl<R: BufRead> Reader<R> {
         }
         self.bytes.bump();
         let malformed = |reason| ReadError::Malformed { line, reason };
-        let (mut fields, mut with_namespace) = (Fields::default(), Vec::new());
+        let mut fields = Fields::default();
+        let mut with_namespace = Vec::new();
         loop {
             self.skip_blank(0)?;
             if self.bytes.require()? == b'}' {

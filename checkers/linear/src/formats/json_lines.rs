@@ -106,7 +106,8 @@ impl<R: BufRead> Reader<R> {
 
     /// Reads the object at the read position.
     fn event(&mut self) -> Result<IndexedEvent, ReadError> {
-        let (start, line) = (self.lines, self.lines.line);
+        let start = self.lines;
+        let line = self.lines.line;
         // Most objects are completely inside the buffer of the input, and need no copy.
         let chunk = self.input.fill_buf().map_err(|error| ReadError::Io { line, error })?;
         if let Ok((event, length)) = parse(chunk, start) {
@@ -129,7 +130,10 @@ impl<R: BufRead> Reader<R> {
 
     /// Consumes an object up to its closing brace, the end of the file, or the length [`MAX_LINE`].
     fn copy_object(&mut self) -> Result<Vec<u8>, ReadError> {
-        let (mut text, mut depth, mut in_string, mut is_escaped) = (Vec::new(), 0_u64, false, false);
+        let mut text = Vec::new();
+        let mut depth = 0_u64;
+        let mut in_string = false;
+        let mut is_escaped = false;
         loop {
             let chunk = self.chunk()?;
             let end = chunk.iter().position(|byte| {

@@ -69,7 +69,8 @@ fn from_integer(digits: String) -> Value {
 }
 
 fn from_ratio(sign: &str, top: u128, bottom: u128) -> Option<Value> {
-    let (mut divisor, mut rest) = (bottom, top);
+    let mut divisor = bottom;
+    let mut rest = top;
     while rest > 0 {
         (divisor, rest) = (rest, divisor % rest);
     }

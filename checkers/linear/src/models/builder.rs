@@ -276,7 +276,8 @@ impl<E: Encoder + 'static> Build for Partitions<E> {
         }
         let partitions = self.partitions.into_iter().zip(keys);
         let mut history = History::new(partitions.map(|(partial, key)| partial.finish(key)).collect());
-        (history.names, history.ignored_events) = (names_in_order(self.named), self.ignored_events);
+        history.names = names_in_order(self.named);
+        history.ignored_events = self.ignored_events;
         history
     }
 }

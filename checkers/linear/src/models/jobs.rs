@@ -162,7 +162,8 @@ impl Encoder for JobEncoder {
     }
 
     fn describe_conflict(&self, calls: &[Call<JobOp>], suspect: usize, place: Place) -> Option<String> {
-        let (call, here) = (&calls[suspect], place(suspect));
+        let call = &calls[suspect];
+        let here = place(suspect);
         let name = |job: u32| self.jobs.describe(job);
         match call.op {
             Run(job) => {
@@ -199,7 +200,8 @@ impl Encoder for JobEncoder {
 
 /// Returns `true` if no [`ReadAll`] is concurrent with another completed call.
 fn are_lists_isolated(calls: &[Call<JobOp>]) -> bool {
-    let (mut last_end, mut last_list_end) = (0, 0);
+    let mut last_end = 0;
+    let mut last_list_end = 0;
     calls.iter().filter(|call| call.is_completed_call()).all(|call| {
         let is_list = matches!(call.op, ReadAll(_));
         let is_isolated = last_list_end <= call.begin && (!is_list || last_end <= call.begin);

@@ -82,7 +82,8 @@ impl Encoder for LeaderEncoder {
         if *epoch == Value::Nil || *node == Value::Nil {
             return Ok(None);
         }
-        let (epoch, node) = (self.epochs.intern(epoch), self.nodes.intern(node));
+        let epoch = self.epochs.intern(epoch);
+        let node = self.nodes.intern(node);
         let is_conflicting = *self.leaders.entry(epoch).or_insert(node) != node;
         Ok(Some(Claim {
             epoch,

@@ -189,7 +189,8 @@ impl Scheduler {
     /// the position of its completion.
     fn advance(&mut self, until: u32) -> Result<(), u32> {
         loop {
-            let (acquire, release) = (self.acquisitions.first_end(), self.releases.first_end());
+            let acquire = self.acquisitions.first_end();
+            let release = self.releases.first_end();
             if acquire.min(release) >= until {
                 return Ok(());
             }

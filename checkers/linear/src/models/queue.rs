@@ -118,7 +118,8 @@ impl Encoder for QueueEncoder {
         else {
             return None;
         };
-        let (name, here) = (self.values.describe(value), place(suspect));
+        let name = self.values.describe(value);
+        let here = place(suspect);
         let enqueues = calls
             .iter()
             .filter(|call| call.op == Enqueue(value) && call.begin < end);

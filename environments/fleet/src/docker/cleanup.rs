@@ -214,7 +214,8 @@ fn list_resources(engine: &Engine, label: &str) -> Result<Vec<Resource>> {
     let containers = containers.context("failed to list the containers of the docker engine")?;
     let mut found = Vec::from_iter(containers.into_iter().filter_map(|listed| {
         let name = listed.names.and_then(|names| names.into_iter().next());
-        let (id, labels) = (listed.id?, listed.labels?);
+        let id = listed.id?;
+        let labels = listed.labels?;
         let has_command = || (engine.inspect(&id)).is_ok_and(|found| !found.exec_ids.unwrap_or_default().is_empty());
         let has_agent = || labels.get(ROLE).is_none_or(|role| role == SIDECAR && has_command());
         Some(Resource {

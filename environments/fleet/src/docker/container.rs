@@ -160,7 +160,8 @@ impl Container {
     }
 
     fn create(&self, spec: &ContainerCreateBody) -> Result<String> {
-        let (engine, name) = (&self.cluster.engine, &self.name);
+        let engine = &self.cluster.engine;
+        let name = &self.name;
         let try_create = || {
             let options = CreateContainerOptions {
                 name: Some(name.clone()),
@@ -186,10 +187,8 @@ impl Container {
     /// Checks that the image has the program's ELF loader. Without the loader, the start would fail with the
     /// misleading error "no such file".
     fn check_loader(&self, id: &str, loader: &str) -> Result<()> {
-        let (engine, path) = (
-            &self.cluster.engine,
-            ContainerArchiveInfoOptions { path: loader.into() },
-        );
+        let engine = &self.cluster.engine;
+        let path = ContainerArchiveInfoOptions { path: loader.into() };
         let file = engine.request_if_exists(async |docker| docker.get_container_archive_info(id, Some(path)).await);
         ensure!(
             file.context("failed to inspect the image's files")?.is_some(),

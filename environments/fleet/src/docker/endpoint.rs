@@ -96,7 +96,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().to_str().unwrap();
         std::fs::write(dir.path().join("docker.sock"), "").unwrap();
-        let (config, runtime) = (("DOCKER_CONFIG", folder), ("XDG_RUNTIME_DIR", folder));
+        let config = ("DOCKER_CONFIG", folder);
+        let runtime = ("XDG_RUNTIME_DIR", folder);
         assert_eq!(with(&[config, runtime], "/").unwrap(), "/");
         assert_eq!(
             with(&[config, runtime], "/missing").unwrap(),

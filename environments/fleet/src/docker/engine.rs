@@ -189,7 +189,8 @@ impl Engine {
     fn explain_error(&self, error: Error) -> anyhow::Error {
         let problem = match error {
             Error::DockerResponseServerError { status_code, message } => {
-                let (status, is_silent) = (status_code, message.trim().is_empty());
+                let status = status_code;
+                let is_silent = message.trim().is_empty();
                 let message = if is_silent {
                     format!("HTTP status {status}")
                 } else {

@@ -90,7 +90,8 @@ fn find(engine: &Engine, name: &str) -> Result<Option<String>> {
     let Some(image) = image.with_context(|| format!("failed to inspect the image {name}"))? else {
         return Ok(None);
     };
-    let (architecture, own) = (image.architecture.unwrap_or_default(), own_architecture());
+    let architecture = image.architecture.unwrap_or_default();
+    let own = own_architecture();
     if architecture != own {
         bail!("the image {name} is for {architecture}, but this splitbrain binary is for {own}");
     }
@@ -185,7 +186,8 @@ pub(super) fn remove_unused(engine: &Engine) -> Result<Vec<String>> {
     loop {
         let before = removed.len();
         for image in list_by_label(engine, IMAGE, false)? {
-            let (id, is_cached) = (&image.id, is_unnamed(&image) && !image.labels.contains_key(RUN));
+            let id = &image.id;
+            let is_cached = is_unnamed(&image) && !image.labels.contains_key(RUN);
             let options = None::<RemoveImageOptions>;
             if is_cached
                 && engine

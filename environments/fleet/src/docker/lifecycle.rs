@@ -62,7 +62,9 @@ impl Engine {
             tail: "all".into(),
             ..Default::default()
         };
-        let ((sender, output), engine, container) = (Output::channel(), self.clone(), container.to_string());
+        let (sender, output) = Output::channel();
+        let engine = self.clone();
+        let container = container.to_string();
         let since = since.unwrap_or_default();
         let pass = move |frame: LogOutput| {
             let bytes = frame.into_bytes();

@@ -44,7 +44,8 @@ pub(super) fn with_password(launch: &LaunchRequest, engine: &Engine, own: &str) 
         settings.cmd.unwrap_or_default(),
     ]
     .concat();
-    let (password, mut launch) = (of_server(&command, &settings.env.unwrap_or_default()), launch.clone());
+    let password = of_server(&command, &settings.env.unwrap_or_default());
+    let mut launch = launch.clone();
     (launch.env).extend(password.map(|password| (REDIS_PASSWORD_VARIABLE.to_string(), password)));
     launch
 }

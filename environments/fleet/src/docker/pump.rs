@@ -66,9 +66,11 @@ mod tests {
 
     #[test]
     fn a_full_log_does_not_affect_the_output() {
-        let (error, ok) = (vec![b'e'; 65536].into(), "ok".into());
+        let error = vec![b'e'; 65536].into();
+        let ok = "ok".into();
         let frames = [LogOutput::StdErr { message: error }, LogOutput::StdOut { message: ok }];
-        let (mut output, mut log) = (Vec::new(), [0; 3]);
+        let mut output = Vec::new();
+        let mut log = [0; 3];
         let copy = copy_output(futures::stream::iter(frames.map(Ok)), &mut output, &mut log[..]);
         tokio::runtime::Builder::new_current_thread()
             .build()

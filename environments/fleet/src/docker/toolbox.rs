@@ -85,7 +85,8 @@ impl Toolbox {
         }
         let mut stored: BTreeMap<PathBuf, &Path> = BTreeMap::new();
         for (path, source) in &self.0 {
-            let (name, real) = (path.strip_prefix("/").unwrap_or(path), source.canonicalize()?);
+            let name = path.strip_prefix("/").unwrap_or(path);
+            let real = source.canonicalize()?;
             if let Some(first) = stored.get(&real) {
                 tar.append_link(&mut header(tar::EntryType::Symlink, 0o777, 0), name, first)?;
             } else {

@@ -19,7 +19,8 @@ impl Network {
             IpAddr::V4(ip) => (u128::from(ip.to_bits()) << 96, 32),
             IpAddr::V6(ip) => (ip.to_bits(), 128),
         };
-        let ((base, longest), (ip, of)) = (bits(self.base), bits(ip));
+        let (base, longest) = bits(self.base);
+        let (ip, of) = bits(ip);
         let shift = 128 - u32::from(self.prefix);
         longest == of && (shift == 128 || base >> shift == ip >> shift)
     }

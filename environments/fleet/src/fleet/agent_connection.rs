@@ -183,7 +183,8 @@ impl AgentConnection {
             exits,
             threads: Mutex::default(),
         });
-        let (reader, watcher) = (connection.clone(), connection.clone());
+        let reader = connection.clone();
+        let watcher = connection.clone();
         let threads = [
             spawn_named(&format!("read {host}"), move || reader.read(input)),
             spawn_named(&format!("watch {host}"), move || watcher.watch(&events)),

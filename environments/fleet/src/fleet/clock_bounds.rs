@@ -100,7 +100,8 @@ impl ClockBounds {
             }
         });
         let first = bounds.next()?;
-        let (mut intersection, mut hull) = (first, first);
+        let mut intersection = first;
+        let mut hull = first;
         for NanosRange { min, max } in bounds {
             intersection = NanosRange {
                 min: intersection.min.max(min),

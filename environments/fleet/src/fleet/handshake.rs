@@ -42,7 +42,8 @@ pub(super) fn connect_all(
     let results = map_concurrently(&pairs, |(spec, remote)| {
         connect(config, spec.name, remote, network, logs, exits)
     });
-    let (mut hosts, mut errors) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut errors = Vec::new();
     for result in results {
         match result {
             Ok(host) => hosts.push(host),
@@ -224,7 +225,8 @@ mod tests {
                 start.lock().unwrap().recv_timeout(LONG)?;
             }
             let (stream, mut agent) = UnixStream::pair()?;
-            let (ip, heartbeats) = (self.ip, self.heartbeats.lock().unwrap().clone());
+            let ip = self.ip;
+            let heartbeats = self.heartbeats.lock().unwrap().clone();
             let closed = self.closed.lock().unwrap().clone();
             thread::spawn(move || {
                 let greeting = AgentHello {

@@ -50,7 +50,8 @@ impl Fleet {
     }
 
     pub(super) fn shape(&self, links: &[Link], shape: TrafficShape) -> Result<Vec<Proof>, String> {
-        let (mut at_sender, mut at_receiver) = (Vec::new(), Vec::new());
+        let mut at_sender = Vec::new();
+        let mut at_receiver = Vec::new();
         for link in links {
             match self.shaping_end(*link)? {
                 LinkEnd::Sender => at_sender.push(*link),
@@ -97,7 +98,8 @@ impl Fleet {
     /// Selects the host that injects delay, loss and similar faults on a link. The sender is selected if its kernel
     /// supports netem, and otherwise the receiver.
     pub(super) fn shaping_end(&self, link: Link) -> Result<LinkEnd, String> {
-        let (src, dst) = (self.host(link.src)?, self.host(link.dst)?);
+        let src = self.host(link.src)?;
+        let dst = self.host(link.dst)?;
         match (
             src.greeting.missing_capabilities.get("netem"),
             dst.greeting.missing_capabilities.get("nfqueue"),
@@ -129,7 +131,8 @@ impl Fleet {
         }
         let commands = peers.into_iter().map(|(host, peers)| (host, command(peers)));
         let (replies, mut errors) = self.send_each(commands);
-        let (mut expected, mut untested) = (Vec::new(), Vec::new());
+        let mut expected = Vec::new();
+        let mut untested = Vec::new();
         {
             let mut states = self.links.lock().expect("the mutex is not poisoned");
             let connected = |host| {

@@ -61,14 +61,16 @@ impl Fleet {
     pub(crate) fn attach(config: HostBackendConfig, machines: Vec<AttachedMachine>) -> Result<Arc<Fleet>> {
         let commands =
             (config.hosts.iter().zip(&machines)).filter_map(|(host, it)| Some((host.name, it.power.clone()?)));
-        let (power, addresses) = (Power::new(commands.collect()), Mutex::default());
+        let power = Power::new(commands.collect());
+        let addresses = Mutex::default();
         let mut fleet = Fleet::start(config, machines.into_iter().map(|it| Arc::new(it) as _).collect(), None)?;
         fleet.attachment = Some(Attachment { power, addresses });
         // The queue of exits stays open if all machines are off.
         fleet.exits.mark_host_connected();
         fleet.publish_names(&[])?;
         let fleet = Arc::new(fleet);
-        let (weak, mut known) = (Arc::downgrade(&fleet), Vec::new());
+        let weak = Arc::downgrade(&fleet);
+        let mut known = Vec::new();
         spawn_named("addresses", move || {
             while let Some(fleet) = weak.upgrade().filter(|fleet| !fleet.ended.wait(Duration::ZERO)) {
                 let now = Vec::from_iter(fleet.all_hosts().iter().map(|host| (host.is_down(), host.addresses())));

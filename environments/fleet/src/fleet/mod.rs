@@ -236,7 +236,9 @@ impl Fleet {
         &self,
         commands: impl Iterator<Item = (Name, proto::AgentCommand)>,
     ) -> (BTreeMap<Name, Reply>, Vec<String>) {
-        let (mut replies, mut errors, mut pending) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut replies = BTreeMap::new();
+        let mut errors = Vec::new();
+        let mut pending = Vec::new();
         for (name, command) in commands {
             match self.host(name) {
                 Ok(host) if host.is_down() => {

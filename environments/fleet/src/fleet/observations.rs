@@ -49,7 +49,8 @@ impl LinkProbes {
     /// Returns the number of reordered test packets. A packet counts as reordered if it was sent later than another
     /// packet but arrived earlier.
     pub fn reordered_count(&self, first: u64) -> u64 {
-        let (mut count, mut latest) = (0, Nanos::ZERO);
+        let mut count = 0;
+        let mut latest = Nanos::ZERO;
         for (_, probe) in self.probes.range(first..) {
             if let Some((arrival, _)) = probe.arrivals.first() {
                 count += u64::from(*arrival < latest);

@@ -7,7 +7,8 @@ use splitbrain_host::proto::PACE_STREAM;
 
 impl Fleet {
     pub(super) fn pace_all(&self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
-        let (hosts, order) = (self.all_hosts(), serde_json::json!(order).to_string());
+        let hosts = self.all_hosts();
+        let order = serde_json::json!(order).to_string();
         // The line of a run refers to the monotonic clock of the control process.
         if (self.hosts.keys()).any(|host| self.shared_clocks.get(host).is_none_or(|with| with != "control")) {
             return Err("the hosts do not run on the kernel of this machine".into());

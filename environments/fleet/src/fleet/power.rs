@@ -81,7 +81,8 @@ impl Fleet {
     }
 
     fn start_power_command(&self, host: &Host) -> Result<()> {
-        let (name, power) = (host.connection.host, self.power()?);
+        let name = host.connection.host;
+        let power = self.power()?;
         let command = power
             .commands
             .get(&name)
@@ -103,7 +104,8 @@ impl Fleet {
     }
 
     fn await_loss(&self, host: &Host) -> Result<()> {
-        let (name, deadline) = (host.connection.host, Instant::now() + OFF_TIMEOUT);
+        let name = host.connection.host;
+        let deadline = Instant::now() + OFF_TIMEOUT;
         while !host.is_down() {
             self.has_command_ended(name)?;
             ensure!(

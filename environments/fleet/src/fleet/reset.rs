@@ -39,7 +39,9 @@ impl Fleet {
 
     fn run_reset_command(&self, name: Name, command: &str) -> Result<()> {
         let log = self.logs.log_for_process(name, "reset")?;
-        let (start, deadline, output) = (log.total_bytes_logged(), Instant::now() + RESET_TIMEOUT, log.writer()?);
+        let start = log.total_bytes_logged();
+        let deadline = Instant::now() + RESET_TIMEOUT;
+        let output = log.writer()?;
         // The command has its own process group, so that Ctrl-C does not leave the machine powered off.
         let mut child = Command::new("sh")
             .args(["-c", command])

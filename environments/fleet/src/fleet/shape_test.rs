@@ -218,7 +218,8 @@ impl ShapeTest {
             let needed = self.rate_time(arrived, self.shape.max_bytes_per_second);
             if time.max + TIMESTAMP_ERROR < needed {
                 let bytes = arrived * (self.payload + HEADERS) as u64;
-                let (needed, rate) = (Nanos(needed.unsigned_abs()), self.shape.max_bytes_per_second);
+                let needed = Nanos(needed.unsigned_abs());
+                let rate = self.shape.max_bytes_per_second;
                 return Some(format!(
                     "{bytes} bytes arrived in {time}, but need at least {needed} at {rate} B/s"
                 ));
@@ -310,7 +311,8 @@ impl ShapeTest {
     }
 
     fn loses_more_than_corruption(&self, seen: &LinkProbes) -> bool {
-        let (sent, corrupt) = (seen.probes.len() as f64, probability(self.shape.corrupt_ppm));
+        let sent = seen.probes.len() as f64;
+        let corrupt = probability(self.shape.corrupt_ppm);
         let explained = corrupt * sent + SIGMAS * deviation(corrupt) * sent.sqrt();
         self.lost(seen) as f64 > explained
     }
@@ -380,7 +382,8 @@ impl ShapeTest {
 /// Returns the number of test packets that are needed to distinguish loss from corruption. With fewer test packets,
 /// random deviations could hide the injected loss. Returns `None` if the result exceeds 32 bits.
 fn probes_to_separate_loss(shape: TrafficShape) -> Option<u32> {
-    let (loss, corrupt) = (probability(shape.loss_ppm), probability(shape.corrupt_ppm));
+    let loss = probability(shape.loss_ppm);
+    let corrupt = probability(shape.corrupt_ppm);
     let both = 1.0 - (1.0 - loss) * (1.0 - corrupt);
     let probes = (SIGMAS * (deviation(corrupt) + deviation(both)) / (both - corrupt)).powi(2);
     (probes < f64::from(u32::MAX)).then_some(probes.ceil() as u32)

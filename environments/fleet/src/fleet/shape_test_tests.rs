@@ -29,11 +29,9 @@ fn simulate(test: &ShapeTest, actual: TrafficShape, clock_error: i64) -> LinkPro
         let sent_at = 1_000_000_000 + n * 10 * US;
         let mut arrivals = Vec::new();
         let copies = 1 + u64::from(chance(actual.duplicate_ppm));
-        let (lost, corrupted, reordered) = (
-            chance(actual.loss_ppm),
-            chance(actual.corrupt_ppm),
-            chance(actual.reorder_ppm),
-        );
+        let lost = chance(actual.loss_ppm);
+        let corrupted = chance(actual.corrupt_ppm);
+        let reordered = chance(actual.reorder_ppm);
         if let Some(packet_time) = ((test.payload as u64 + 42) * 1_000_000_000).checked_div(actual.max_bytes_per_second)
         {
             link_free_at = link_free_at.max(sent_at) + packet_time;
@@ -85,7 +83,8 @@ fn check(shape: TrafficShape, want: &str) {
 
 #[test]
 fn proves_each_effect_and_detects_its_absence() {
-    let (ppm, delay) = (50_000, Nanos::millis(30));
+    let ppm = 50_000;
+    let delay = Nanos::millis(30);
     check(TrafficShape { delay, ..CLEAN }, "must be at least 30.000ms");
     let jitter = Nanos::millis(10);
     check(TrafficShape { delay, jitter, ..CLEAN }, "must be at least 20.000ms");
@@ -161,13 +160,15 @@ fn a_clean_link_needs_one_probe() {
 
 #[test]
 fn proves_the_end_of_an_old_shape() {
-    let (ppm, delay) = (50_000, Nanos::millis(30));
+    let ppm = 50_000;
+    let delay = Nanos::millis(30);
     let reorder = TrafficShape {
         delay,
         reorder_ppm: ppm,
         ..CLEAN
     };
-    let (duplicate_ppm, corrupt_ppm) = (ppm, ppm);
+    let duplicate_ppm = ppm;
+    let corrupt_ppm = ppm;
     for (old, effect) in [
         (TrafficShape { delay, ..CLEAN }, ProbeEffect::Delay),
         (TrafficShape { loss_ppm: ppm, ..CLEAN }, ProbeEffect::Loss),

@@ -12,10 +12,8 @@ pub(super) type Taps = Mutex<BTreeMap<Name, (Vec<String>, FindingSink)>>;
 impl Fleet {
     /// Lets the current agent of a host start its tap, if the host has one.
     pub(super) fn order_tap(&self, name: Name) -> Result<(), String> {
-        let (host, tap) = (
-            self.host(name)?,
-            self.taps.lock().expect("the mutex is not poisoned").get(&name).cloned(),
-        );
+        let host = self.host(name)?;
+        let tap = self.taps.lock().expect("the mutex is not poisoned").get(&name).cloned();
         let Some((patterns, sink)) = tap.filter(|_| !host.is_down()) else {
             return Ok(());
         };

@@ -79,10 +79,8 @@ impl Kubectl {
                 explain(&format!("no answer within {timeout:?}"))
             );
         };
-        let (out, errors) = (
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr),
-        );
+        let out = String::from_utf8_lossy(&output.stdout);
+        let errors = String::from_utf8_lossy(&output.stderr);
         // `auth can-i` has the exit code 1 if its answer is no.
         let is_denied = args[0] == "auth" && out.starts_with("no");
         if !output.status.success() && !is_denied {

@@ -164,12 +164,15 @@ fn check_rights(kubectl: &Kubectl, needs_namespace: bool) -> Result<()> {
 impl Cluster {
     /// Waits until the pods of all hosts run. Returns each pod's name and IP address.
     fn wait_for_pods(&self, hosts: &[Name], was_interrupted: impl Fn() -> bool) -> Result<Vec<(String, IpAddr)>> {
-        let (began, mut next_note) = (Instant::now(), Duration::from_secs(15));
+        let began = Instant::now();
+        let mut next_note = Duration::from_secs(15);
         let mut most_pods = 0;
         loop {
             ensure!(!was_interrupted(), "the start of the pods was interrupted");
             let pods = self.kubectl.list_objects("pods", &selector(&self.run_id));
-            let (pods, mut running, mut waiting) = (pods.context(ApiServerLost)?, vec![], None);
+            let pods = pods.context(ApiServerLost)?;
+            let mut running = vec![];
+            let mut waiting = None;
             for host in hosts {
                 let Some(pod) = pods
                     .iter()
@@ -212,7 +215,8 @@ impl Cluster {
             .kubectl
             .list_objects("events", "--field-selector=reason=FailedCreate");
         for event in events.unwrap_or_default() {
-            let (job, message) = (event["involvedObject"]["name"].as_str(), event["message"].as_str());
+            let job = event["involvedObject"]["name"].as_str();
+            let message = event["message"].as_str();
             // A new namespace gets its service account after a moment.
             let message = message.filter(|message| !message.contains("serviceaccount"));
             if let Some(message) = message.filter(|_| job.is_some_and(|job| job.contains(&self.run_id))) {
@@ -319,7 +323,8 @@ fn force_remove_pods(kubectl: &Kubectl, run_id: &str) -> Result<()> {
 /// # Errors
 /// Returns an error if `kubectl` fails.
 pub fn remove_leftovers(settings: &Kubernetes) -> Result<Vec<String>> {
-    let (current, mut removed) = (ControlProcess::for_current_process()?, Vec::new());
+    let current = ControlProcess::for_current_process()?;
+    let mut removed = Vec::new();
     let in_namespace = |namespace| Kubectl {
         context: settings.context.clone(),
         namespace,

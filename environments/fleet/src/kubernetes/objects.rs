@@ -126,7 +126,8 @@ pub(super) fn pod_state(pod: &Value) -> Result<Result<IpAddr, String>> {
     if FATAL_REASONS.iter().any(|reason| waiting.starts_with(reason)) {
         bail!("{waiting}; check --pod-image");
     } else if state["terminated"].is_object() {
-        let (why, code) = (describe(&state["terminated"]), &state["terminated"]["exitCode"]);
+        let why = describe(&state["terminated"]);
+        let code = &state["terminated"]["exitCode"];
         bail!("the container has ended with exit code {code}: {why}; the image needs /bin/sh and coreutils");
     } else if status["phase"] == "Failed" {
         bail!("the pod has failed: {}", describe(status));

@@ -47,7 +47,8 @@ pub(super) fn connect(route: &Route, handle: &Arc<ShutdownHandle>) -> Result<Con
         Some(Proxy::Command(command)) => {
             let (near, far) = UnixStream::pair()?;
             handle.add_socket(&near)?;
-            let (input, output) = (OwnedFd::from(far.try_clone()?), OwnedFd::from(far));
+            let input = OwnedFd::from(far.try_clone()?);
+            let output = OwnedFd::from(far);
             // Ctrl-C must not end the connection, over which the run heals its faults.
             let mut proxy = Command::new("sh");
             let mut child = (proxy.args(["-c", command]).process_group(0).stdin(input).stdout(output)).spawn()?;
@@ -116,7 +117,8 @@ fn start_session(socket: OwnedFd, peer: Option<IpAddr>, route: &Route) -> Result
 }
 
 fn check_host_key(connection: &Connection, route: &Route) -> Result<()> {
-    let (target, known) = (&route.target, &route.known_hosts);
+    let target = &route.target;
+    let known = &route.known_hosts;
     let Some((key, _)) = connection.session.host_key() else {
         bail!("the server sent no host key")
     };
@@ -174,7 +176,8 @@ fn check_host_key(connection: &Connection, route: &Route) -> Result<()> {
 }
 
 fn connect_tcp(target: &Target) -> Result<TcpStream> {
-    let (host, port) = (&target.host, target.port);
+    let host = &target.host;
+    let port = target.port;
     let addresses: Vec<SocketAddr> = match (host.as_str(), port).to_socket_addrs() {
         Ok(addresses) => addresses.collect(),
         Err(error) => bail!("failed to resolve the host name {host} ({error}): correct the name, or use an IP address"),

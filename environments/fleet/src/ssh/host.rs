@@ -116,7 +116,8 @@ impl Remote for SshHost {
         thread::Builder::new()
             .name(self.name.clone())
             .spawn(move || start.run(&progress, log))?;
-        let (mut phase, mut deadline) = ("connecting", Instant::now() + START_TIMEOUT);
+        let mut phase = "connecting";
+        let mut deadline = Instant::now() + START_TIMEOUT;
         loop {
             match messages.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(Progress::Phase(next)) => {

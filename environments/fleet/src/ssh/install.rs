@@ -161,7 +161,8 @@ fn upload(connection: &Connection, program: &Program, folder: &str, copied: &mut
     let part = format!("{folder}/.part-{}-{}", now.as_nanos(), std::process::id());
     let size = program.bytes.len() as u64;
     let result = copy(connection, &program.bytes, Path::new(&part), copied);
-    let (part, path) = (try_quote(&part)?, format!("{folder}/splitbrain"));
+    let part = try_quote(&part)?;
+    let path = format!("{folder}/splitbrain");
     if let Err(error) = result {
         // The script reads the free disk space, because a full disk is the most frequent reason for a failed copy.
         let script = format!(
@@ -221,7 +222,8 @@ fn copy(connection: &Connection, bytes: &[u8], part: &Path, copied: &mut dyn FnM
 impl InstalledAgent {
     /// Starts the agent. Returns the agent's channel, and the part of the agent's output that was already read.
     pub fn start(&self, connection: &Connection, args: &[String]) -> Result<(Channel, Vec<u8>)> {
-        let (path, sudo) = (try_quote(&self.path)?, self.sudo);
+        let path = try_quote(&self.path)?;
+        let sudo = self.sudo;
         let args = try_join(args.iter().map(String::as_str))?;
         // The first command detects a binary that cannot run on the host, for example because a library is missing.
         let script = format!(

@@ -246,21 +246,27 @@ impl Entry {
 
 /// Whether a pattern with `*` and `?` matches the complete name.
 fn glob_matches(pattern: &str, name: &str) -> bool {
-    let (pattern, name) = (pattern.as_bytes(), name.as_bytes());
+    let pattern = pattern.as_bytes();
+    let name = name.as_bytes();
     // After a mismatch, the last `*` matches one more character, and the comparison continues after this `*`.
     let mut star = None;
-    let (mut p, mut n) = (0, 0);
+    let mut p = 0;
+    let mut n = 0;
     while n < name.len() {
         match pattern.get(p) {
             Some(b'*') => {
                 star = Some((p + 1, n));
                 p += 1;
             }
-            Some(byte) if *byte == b'?' || *byte == name[n] => (p, n) = (p + 1, n + 1),
+            Some(byte) if *byte == b'?' || *byte == name[n] => {
+                p = p + 1;
+                n = n + 1;
+            }
             _ => match star {
                 Some((after, end)) => {
                     star = Some((after, end + 1));
-                    (p, n) = (after, end + 1);
+                    p = after;
+                    n = end + 1;
                 }
                 None => return false,
             },

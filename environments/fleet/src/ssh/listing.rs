@@ -42,7 +42,9 @@ pub(super) fn machines(settings: &Ssh) -> Result<Vec<ListedMachine>> {
         settings.remote_dir.as_ref().is_none_or(|dir| dir.starts_with('/')),
         "--remote-dir must be an absolute path"
     );
-    let (shared, mut machines, mut seen) = (Arc::new(Shared::default()), Vec::new(), BTreeMap::new());
+    let shared = Arc::new(Shared::default());
+    let mut machines = Vec::new();
+    let mut seen = BTreeMap::new();
     let mut add = |listed: &InventoryHost| {
         let route = config::route(settings, &listed.destination, &listed.arguments)?;
         // Behind different proxies, one address can belong to different machines.
@@ -53,8 +55,11 @@ pub(super) fn machines(settings: &Ssh) -> Result<Vec<ListedMachine>> {
         let mut host = SshHost::new(format!("ssh host {}", route.target), route, shared.clone());
         host.separate_network = settings.network.is_some();
         host.remote_dir.clone_from(&settings.remote_dir);
-        let (name, groups) = (listed.name.clone(), listed.groups.clone());
-        machines.push(ListedMachine { name, groups, host });
+        machines.push(ListedMachine {
+            name: listed.name.clone(),
+            groups: listed.groups.clone(),
+            host,
+        });
         Ok(())
     };
     if entries.is_empty() {

@@ -160,7 +160,8 @@ impl ChannelForwarder {
     /// a description such as `exit status 1`.
     fn copy(&mut self) -> Result<Option<String>> {
         loop {
-            let (mut progress, mut must_send) = (false, false);
+            let mut progress = false;
+            let mut must_send = false;
             for step in [
                 ChannelForwarder::read_stderr,
                 ChannelForwarder::read_channel,
@@ -200,7 +201,8 @@ impl ChannelForwarder {
         }
         let result = self.channel.read(&mut self.to_local.bytes);
         let n = transferred(&self.connection, result)?;
-        (self.to_local.start, self.to_local.end) = (0, n);
+        self.to_local.start = 0;
+        self.to_local.end = n;
         self.received |= n > 0;
         Ok(n > 0)
     }
@@ -228,7 +230,8 @@ impl ChannelForwarder {
         }
         match self.local.read(&mut self.to_host.bytes) {
             Ok(n) if n > 0 => {
-                (self.to_host.start, self.to_host.end) = (0, n);
+                self.to_host.start = 0;
+                self.to_host.end = n;
                 Ok(true)
             }
             Err(error) if is_temporary(&error) => Ok(false),
@@ -293,7 +296,8 @@ impl ChannelForwarder {
     fn check_alive(&mut self, alive: bool, must_send: bool) -> Result<()> {
         let now = Instant::now();
         if alive {
-            (self.last_alive, self.send_blocked_since) = (now, None);
+            self.last_alive = now;
+            self.send_blocked_since = None;
             return Ok(());
         }
         match self.send_blocked_since {
@@ -319,7 +323,8 @@ impl ChannelForwarder {
             let mut fds = [PollFd::new(self.connection.socket.as_fd(), PollFlags::POLLIN)];
             poll_all(&mut fds, PollTimeout::from(POLL_INTERVAL_MS))?;
             if fds[0].any().unwrap_or(false) {
-                (self.last_alive, self.send_blocked_since) = (Instant::now(), None);
+                self.last_alive = Instant::now();
+                self.send_blocked_since = None;
                 return Ok(());
             }
             if sent.elapsed() > KEEPALIVE_TIMEOUT {

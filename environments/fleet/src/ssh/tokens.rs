@@ -45,7 +45,8 @@ impl Tokens<'_> {
     }
 
     pub fn expand(&self, text: &str) -> String {
-        let (mut expanded, mut rest) = (String::new(), text);
+        let mut expanded = String::new();
+        let mut rest = text;
         while let Some((before, after)) = rest.split_once('%') {
             let value = after.chars().next().and_then(|token| self.value(token));
             rest = &after[usize::from(value.is_some())..];

@@ -132,7 +132,8 @@ fn parse_status(output: &str) -> Vec<(String, String)> {
 
 fn parse_ssh_config(config: &str) -> Result<Route> {
     let options = Options::parse(config);
-    let (get, target) = (|keyword| options.first(keyword), options.target()?);
+    let get = |keyword| options.first(keyword);
+    let target = options.target()?;
     let checked = get("stricthostkeychecking").is_none_or(|value| !value.eq_ignore_ascii_case("no"));
     let files = match get("userknownhostsfile") {
         Some(file) if file != "/dev/null" => vec![expand_home(file)?],

@@ -13,7 +13,9 @@ use std::time::Duration;
 /// Runs a control process with three hosts until it is killed. `args` contains the run's name, the directory and the
 /// program.
 pub fn control(args: &[String]) -> ExitCode {
-    let (run, dir, program) = (&args[0], Path::new(&args[1]), Path::new(&args[2]));
+    let run = &args[0];
+    let dir = Path::new(&args[1]);
+    let program = Path::new(&args[2]);
     let settings = Docker {
         base_image: Some(BASE.to_string()),
         ..Docker::default()

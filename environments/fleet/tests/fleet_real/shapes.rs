@@ -16,9 +16,11 @@ const CLEAN: TrafficShape = TrafficShape {
 
 /// Returns one traffic shape per kind of link fault. The text is the expected error if the fault is not injected.
 fn shapes() -> [(TrafficShape, &'static str); 7] {
-    let (ppm, delay) = (100_000, Nanos::millis(50));
+    let ppm = 100_000;
+    let delay = Nanos::millis(50);
     let jitter = Nanos::millis(20);
-    let (duplicate_ppm, corrupt_ppm) = (ppm, ppm);
+    let duplicate_ppm = ppm;
+    let corrupt_ppm = ppm;
     let reorder = TrafficShape {
         delay,
         reorder_ppm: ppm,

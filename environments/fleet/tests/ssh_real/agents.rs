@@ -23,7 +23,8 @@ fn assert_echo(stream: &mut UnixStream) {
 
 #[track_caller]
 fn read_line(stream: &mut UnixStream) -> String {
-    let (mut text, mut byte) = (Vec::new(), [0]);
+    let mut text = Vec::new();
+    let mut byte = [0];
     while stream.read(&mut byte).unwrap() == 1 && byte != *b"\n" {
         text.push(byte[0]);
     }
@@ -165,7 +166,8 @@ fn check_large_streams(host: &TestHost, remote: &dyn Remote) {
         writer.write_all(&bytes).unwrap();
         writer.shutdown(Shutdown::Write).unwrap();
     });
-    let (mut received, mut buffer) = (0, vec![0; 1 << 16]);
+    let mut received = 0;
+    let mut buffer = vec![0; 1 << 16];
     loop {
         let n = stream.read(&mut buffer).unwrap();
         if n == 0 {
@@ -195,7 +197,8 @@ fn large_streams_are_complete_with_sudo() {
 
 #[test]
 fn large_streams_are_complete_through_a_jump_host() {
-    let (jump, host) = (TestHost::new(), TestHost::new());
+    let jump = TestHost::new();
+    let host = TestHost::new();
     check_large_streams(&host, &*first_remote(&settings_with_jump(&jump, &host)));
 }
 
@@ -237,7 +240,8 @@ fn a_silent_network_is_detected_under_load() {
 
 #[test]
 fn a_killed_jump_host_is_detected() {
-    let (jump, host) = (TestHost::new(), TestHost::new());
+    let jump = TestHost::new();
+    let host = TestHost::new();
     let remote = first_remote(&settings_with_jump(&jump, &host));
     let mut stream = host.start(&*remote, ECHO).unwrap();
     assert_echo(&mut stream);

@@ -251,7 +251,8 @@ fn password_authentication_is_not_supported() {
 
 #[test]
 fn a_jump_host_forwards_the_connection_and_is_checked() {
-    let (jump, host) = (TestHost::new(), TestHost::new());
+    let jump = TestHost::new();
+    let host = TestHost::new();
     let settings = settings_with_jump(&jump, &host);
     assert_starts(&host, &settings);
     assert!(
@@ -273,7 +274,8 @@ fn a_jump_host_forwards_the_connection_and_is_checked() {
 
 #[test]
 fn a_host_that_the_jump_host_cannot_reach_is_reported() {
-    let (jump, host) = (TestHost::new(), TestHost::new());
+    let jump = TestHost::new();
+    let host = TestHost::new();
     let (_reserved, address) = unused_port();
     let mut settings = settings_with_jump(&jump, &host);
     settings.hosts = vec![format!("root@{address}")];

@@ -84,7 +84,8 @@ impl TestHost {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let sshd_processes = Arc::new(Mutex::new(Vec::new()));
-        let (path, processes) = (dir.path().to_path_buf(), sshd_processes.clone());
+        let path = dir.path().to_path_buf();
+        let processes = sshd_processes.clone();
         let acceptor = thread::spawn(move || {
             for stream in listener.incoming() {
                 let stream = stream.unwrap();
@@ -288,13 +289,15 @@ impl Proxy {
             sockets: Arc::default(),
             silent: Arc::default(),
         };
-        let (sockets, silent) = (proxy.sockets.clone(), proxy.silent.clone());
+        let sockets = proxy.sockets.clone();
+        let silent = proxy.silent.clone();
         // This thread accepts connections until the test process exits.
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 let server = TcpStream::connect(target).unwrap();
                 for (from, to) in [(&client, &server), (&server, &client)] {
-                    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                    let mut from = from.try_clone().unwrap();
+                    let mut to = to.try_clone().unwrap();
                     sockets.lock().unwrap().push(from.try_clone().unwrap());
                     let silent = silent.clone();
                     thread::spawn(move || {

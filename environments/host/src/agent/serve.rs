@@ -80,7 +80,8 @@ fn take_streams() -> io::Result<(File, File)> {
     setsid()?;
     prctl::set_child_subreaper(true)?;
     let copy = |fd: OwnedFd| File::from(fd);
-    let (input, output) = (duplicate(io::stdin())?, duplicate(io::stdout())?);
+    let input = duplicate(io::stdin())?;
+    let output = duplicate(io::stdout())?;
     let null = open("/dev/null", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?;
     dup2_stdin(&null)?;
     dup2_stdout(io::stderr())?;
@@ -198,11 +199,9 @@ impl Agent {
             busy: Arc::default(),
             clean: worker.host_restored_flag(),
         };
-        let (wake, busy, watchdog) = (
-            Arc::clone(&agent.wake),
-            Arc::clone(&agent.busy),
-            Arc::clone(&agent.watchdog),
-        );
+        let wake = Arc::clone(&agent.wake);
+        let busy = Arc::clone(&agent.busy);
+        let watchdog = Arc::clone(&agent.watchdog);
         spawn_named("watchdog", move || heal_after_watchdog(&watchdog))?;
         out.send(&FromHost::Hello(greeting));
         spawn_named("reader", move || agent.read(input))?;

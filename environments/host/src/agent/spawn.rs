@@ -32,7 +32,8 @@ impl Pipes {
         let stderr = OwnedFd::from(from_error);
         match stdio {
             SpawnStdio::Protocol => {
-                let ((input, to_input), (from_output, output)) = (io::pipe()?, io::pipe()?);
+                let (input, to_input) = io::pipe()?;
+                let (from_output, output) = io::pipe()?;
                 Ok(Pipes {
                     child_ends: [input.into(), output.into(), error.into()],
                     stdin: Some(to_input.into()),

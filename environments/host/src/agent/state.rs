@@ -79,7 +79,8 @@ impl StateDir {
             let prefix = format!("{name}=");
             all.clone().find_map(|entry| entry.strip_prefix(prefix.as_bytes()))
         };
-        let (run, state) = (value(RUN), value(STATE));
+        let run = value(RUN);
+        let state = value(STATE);
         all.next().is_some() && run.is_some() && state == Some(self.dir.as_os_str().as_bytes())
     }
 }

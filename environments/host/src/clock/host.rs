@@ -178,7 +178,8 @@ impl Fault {
 
     fn carry_out(&self) -> Result<(), String> {
         let (tick, freq) = self.undo.at_rate(self.skew.rate_ppm).ok_or_else(|| {
-            let (tick, freq) = (self.undo.tick, self.undo.freq);
+            let tick = self.undo.tick;
+            let freq = self.undo.freq;
             format!("the host's clock does not support this rate from its current state (tick {tick}, freq {freq})")
         })?;
         set_rate(tick, freq)?;

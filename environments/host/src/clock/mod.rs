@@ -344,7 +344,8 @@ impl ClockFaults {
     fn in_words(&self, first: &Seen, second: Option<&Seen>) -> String {
         let mut words = Vec::new();
         for (n, clock) in [skew_params::REALTIME, skew_params::MONOTONIC].into_iter().enumerate() {
-            let (entry, name) = (&self.params.0[clock], skew_params::ALL[clock].name);
+            let entry = &self.params.0[clock];
+            let name = skew_params::ALL[clock].name;
             if entry.is_unskewed() {
                 words.push(format!("{name} correct"));
                 continue;
@@ -376,7 +377,8 @@ impl ClockFaults {
     fn restore_processes(&mut self, processes: &[(String, Pid)]) -> Result<Vec<Proof>, String> {
         let known = std::mem::take(&mut self.known);
         self.params = SkewParams::default();
-        let (mut proofs, mut errors) = (Vec::new(), Vec::new());
+        let mut proofs = Vec::new();
+        let mut errors = Vec::new();
         for (name, pid) in processes {
             let known = known.get(&pid.as_raw());
             let known = known.filter(|known| Some(&known.identity) == ExecIdentity::from_pid(*pid).as_ref());
@@ -466,7 +468,9 @@ mod tests {
             strobe: Nanos::millis(5),
             ..hour
         };
-        let (host, processes, none) = (Some(Method::Host), Some(Method::Processes), None);
+        let host = Some(Method::Host);
+        let processes = Some(Method::Processes);
+        let none = None;
         for (skew, [auto, process, only_host]) in [
             (hour, [host, processes, host]),
             (both, [processes, processes, none]),

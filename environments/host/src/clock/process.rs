@@ -352,7 +352,8 @@ impl TargetProcess {
         clock: usize,
     ) -> Result<ClockReading, TraceError> {
         let entry = self.layout.clock_functions[0].expect("every target has clock_gettime");
-        let (trampoline, id) = (self.block_at() + block.trampoline_offset() as u64, ALL[clock].id);
+        let trampoline = self.block_at() + block.trampoline_offset() as u64;
+        let id = ALL[clock].id;
         let from = skew_params::read(id);
         let (returned, bytes) = still.call_fn(tid, trampoline, self.at(entry), id as u64)?;
         let to = skew_params::read(id);
@@ -376,11 +377,10 @@ impl TargetProcess {
         for (reading, clock) in readings.iter().zip([REALTIME, MONOTONIC]) {
             let (least, most) = params.0[clock].skewed_time_range(reading.true_time_before, reading.true_time_after);
             if !(least..=most).contains(&reading.shown_time) {
-                let (name, pid) = (ALL[clock].name, self.pid);
-                let (is, want) = (
-                    reading.format_offset(),
-                    skew_params::format_difference(least - reading.true_time_before, 0),
-                );
+                let name = ALL[clock].name;
+                let pid = self.pid;
+                let is = reading.format_offset();
+                let want = skew_params::format_difference(least - reading.true_time_before, 0);
                 return Err(TraceError::Other(format!(
                     "{name} of pid {pid} reads {is} instead of {want}"
                 )));

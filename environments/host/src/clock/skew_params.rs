@@ -92,7 +92,8 @@ impl ClockParams {
     /// Returns the smallest and the largest time that the skewed clock can show while the true time is between `from`
     /// and `to`.
     pub fn skewed_time_range(&self, from: i64, to: i64) -> (i64, i64) {
-        let (a, b) = (self.skewed_time(from), self.skewed_time(to));
+        let a = self.skewed_time(from);
+        let b = self.skewed_time(to);
         if self.strobe == 0 {
             return (a, b);
         }

@@ -361,10 +361,8 @@ mod tests {
             SkewParams([entry; CLOCKS])
         };
         let running = Running::with(&words(0));
-        let (base, slots) = (
-            running.0.expose_provenance(),
-            [running.1.parameter_offset(0), running.1.parameter_offset(1)],
-        );
+        let base = running.0.expose_provenance();
+        let slots = [running.1.parameter_offset(0), running.1.parameter_offset(1)];
         let apply = running.1.skew_code_offset();
         let over = std::sync::atomic::AtomicBool::new(false);
         std::thread::scope(|scope| {

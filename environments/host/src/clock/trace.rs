@@ -170,7 +170,8 @@ impl StoppedProcess {
                 // The kernel reports the end of the main thread only after all other threads have ended.
                 return Err(TraceError::Gone);
             } else if begin.elapsed() > PATIENCE {
-                let (pid, tid) = (self.pid, first.tid);
+                let pid = self.pid;
+                let tid = first.tid;
                 return Err(TraceError::Other(format!(
                     "thread {tid} of pid {pid} did not stop within {PATIENCE:?}"
                 )));
@@ -273,7 +274,8 @@ impl StoppedProcess {
         let detach = |tid| request(libc::PTRACE_DETACH, tid, 0, 0).is_ok();
         self.threads
             .retain(|thread| thread.state != State::Stopped || !detach(thread.tid));
-        let (held, begin) = (self.since.elapsed(), Instant::now());
+        let held = self.since.elapsed();
+        let begin = Instant::now();
         loop {
             // The remaining threads wait for a disk or were killed. This program traces the threads, so it must read
             // the exit status of each killed thread. Until then, the kernel does not report the exit to the parent of
@@ -350,7 +352,8 @@ impl BlockedSignals {
 
     /// Runs the thread until it receives SIGTRAP. `run` is the `ptrace` request that resumes the thread.
     fn until_trap(&self, run: libc::c_uint) -> Result<(), TraceError> {
-        let (pid, tid) = (self.pid, self.tid);
+        let pid = self.pid;
+        let tid = self.tid;
         let begin = Instant::now();
         let go_on = || request(run, tid, 0, 0).map_err(|_| TraceError::Gone);
         go_on()?;

@@ -37,7 +37,8 @@ pub(super) fn layout(image: &[u8]) -> Result<Layout, String> {
         let Some(symbol) = elf.dynamic_symbols().find(|symbol| symbol.name() == Ok(name)) else {
             continue;
         };
-        let (at, size) = (symbol.address(), symbol.size());
+        let at = symbol.address();
+        let size = symbol.size();
         if at % JUMP as u64 != 0 || size < JUMP as u64 || at.saturating_add(size) > image.len() as u64 {
             return Err(format!(
                 "the function {name} in its vDSO (at {at:#x}) has only {size} bytes, which is too short for a jump \

@@ -274,7 +274,8 @@ impl Filesystem for Files {
             let old = at(&self.node(ino)?.fd);
             // The path in `/proc` is a symbolic link, so the system call must follow symbolic links.
             let [old, new] = [old, path].map(|path| CString::new(path.as_os_str().as_bytes()));
-            let (old, new) = (old?, new?);
+            let old = old?;
+            let new = new?;
             // SAFETY: the strings outlive the system call.
             let linked = unsafe {
                 libc::linkat(

@@ -125,7 +125,8 @@ impl Orders {
         let json = serde_json::to_vec(&proof).expect("plain data always becomes JSON");
         // The result is written to the mounted disk, because the harness waits for new files on the mounted disk.
         let folder = self.at.join(DISK_LAYER_FOLDER);
-        let (new, place) = (folder.join("proof.new"), folder.join(DISK_FAULT_RESPONSE_FILE));
+        let new = folder.join("proof.new");
+        let place = folder.join(DISK_FAULT_RESPONSE_FILE);
         if let Err(e) = write_untrusted(&new, &json).and_then(|()| fs::rename(&new, &place)) {
             stderr_note!("failed to write the result of a disk command: {e}");
         }

@@ -36,7 +36,8 @@ pub(super) struct Server {
 impl Server {
     /// Mounts the files of `backing` at `at`, with the faults of `volume`. The volume must not have been used yet.
     pub fn start(backing: &Path, at: &Path, volume: Volume) -> io::Result<Server> {
-        let (backing, at) = (backing.to_path_buf(), at.to_path_buf());
+        let backing = backing.to_path_buf();
+        let at = at.to_path_buf();
         let (calls, received) = channel::<Call>();
         let (report, started) = channel();
         let thread = spawn_named("disk server", move || {

@@ -104,7 +104,8 @@ impl Volume {
     /// count.
     pub fn set_fault_marker_file(&self, file: PathBuf, probe_inode: Option<u64>) {
         let mut state = self.lock();
-        (state.effect_file, state.probe_inode) = (Some(file), probe_inode);
+        state.effect_file = Some(file);
+        state.probe_inode = probe_inode;
     }
 
     /// Records that a file could not be created in the directory `inode` because the disk is full.
@@ -321,7 +322,8 @@ mod tests {
     #[test]
     fn old_unsynced_writes_survive_a_power_cut_unless_strict() {
         for (write_back, kept) in [(WriteBack::default(), &b"old"[..]), (WriteBack::Strict, b"")] {
-            let (volume, file) = (Volume::new(1, write_back, false), file(b""));
+            let volume = Volume::new(1, write_back, false);
+            let file = file(b"");
             written(&volume, &file, 0, b"old");
             volume.lock().undo[0].written_at -= Duration::from_secs(31);
             written(&volume, &file, 3, b"new");
@@ -333,7 +335,8 @@ mod tests {
 
     #[test]
     fn a_power_cut_does_not_undo_a_large_truncation_in_part() {
-        let (volume, file) = (Volume::new(1, WriteBack::Strict, false), file(b"durable"));
+        let volume = Volume::new(1, WriteBack::Strict, false);
+        let file = file(b"durable");
         file.write_all_at(b"end", 2 * MOST as u64).unwrap();
         volume.resize(1, &file, 3).unwrap();
         volume.lock().undo_unsynced();

@@ -40,7 +40,8 @@ impl Executor {
         let report = pacer.obey(order)?;
         self.process_table.add_pacer(host, pacer);
         // The processes of a container wait at their gate. One of them may start another one meanwhile.
-        let (table, mut adopted) = (&self.process_table, Vec::new());
+        let table = &self.process_table;
+        let mut adopted = Vec::new();
         while let Some(new) = (table.processes_on(&[host]).into_iter()).find(|it| !adopted.contains(it)) {
             table.pacer(host).expect("the pacer was added").adopt(new.1)?;
             adopted.push(new);
@@ -65,7 +66,8 @@ impl Executor {
             dir: dir.map_or("/".into(), |(_, dir)| dir.into()),
             use_fault_disk: false,
         };
-        let ((mut output, written), mut text) = (io::pipe()?, String::new());
+        let (mut output, written) = io::pipe()?;
+        let mut text = String::new();
         let streams = [
             File::open("/dev/null")?.into(),
             written.try_clone()?.into(),

@@ -78,7 +78,8 @@ impl Shell {
             dir: self.dir.clone(),
             use_fault_disk: self.use_fault_disk,
         };
-        let (pid, deadline) = (table.spawn(spawn, netns, streams)?, Instant::now() + TIMEOUT);
+        let pid = table.spawn(spawn, netns, streams)?;
+        let deadline = Instant::now() + TIMEOUT;
         let status = loop {
             table.reap(&[])?;
             if let Some(exit) = table
@@ -106,10 +107,8 @@ impl Shell {
 }
 
 fn tail(output: &File) -> String {
-    let (length, mut bytes) = (
-        output.metadata().map_or(0, |found| found.len()),
-        [0; SHOWN_BYTES as usize],
-    );
+    let length = output.metadata().map_or(0, |found| found.len());
+    let mut bytes = [0; SHOWN_BYTES as usize];
     let count = output
         .read_at(&mut bytes, length.saturating_sub(SHOWN_BYTES))
         .unwrap_or(0);

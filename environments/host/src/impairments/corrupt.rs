@@ -56,10 +56,8 @@ impl HostFile {
             File::options().read(true).write(for_writing),
             &self.dir.join(&self.name),
         )?;
-        let (found, real) = (
-            file.metadata()?,
-            fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?,
-        );
+        let found = file.metadata()?;
+        let real = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
         match found.is_file() && found.nlink() == 1 && real == self.dir.join(&self.name) {
             true => Ok(file),
             false => Err(io::Error::other("it is not a regular file with one name")),
@@ -85,7 +83,9 @@ impl HostFile {
 
 /// Returns the matching file with data that was changed last.
 fn select(dir: &Path, pattern: &str) -> Option<(HostFile, Content)> {
-    let (dir, mut folders, mut files) = (dir.canonicalize().ok()?, vec![PathBuf::new()], Vec::new());
+    let dir = dir.canonicalize().ok()?;
+    let mut folders = vec![PathBuf::new()];
+    let mut files = Vec::new();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(dir.join(&folder)).into_iter().flatten().flatten() {
             let name = folder.join(entry.file_name());
@@ -110,9 +110,11 @@ fn select(dir: &Path, pattern: &str) -> Option<(HostFile, Content)> {
 
 /// Returns the damaged content, and a description of the damage.
 fn damage(original: &Content, wanted: &Corruption, rng: &mut Rng) -> (Content, String) {
-    let (mut data, end) = (original.data.clone(), original.data.len() as u64);
+    let mut data = original.data.clone();
+    let end = original.data.len() as u64;
     if wanted.mode == FileDamage::FlipBit {
-        let (at, bit) = (rng.random_range(0..data.len()), rng.random_range(0..8));
+        let at = rng.random_range(0..data.len());
+        let bit = rng.random_range(0..8);
         data[at] ^= 1 << bit;
         return (
             Content::new(data, original.length),
@@ -146,10 +148,8 @@ pub(super) fn kill_and_damage(
     bypass: bool,
 ) -> Result<Option<DamagedFile>, String> {
     wanted.check_ranges()?;
-    let (pattern, age): (_, Nanos) = (
-        wanted.file.as_deref().unwrap_or("*"),
-        wanted.age.unwrap_or(Corruption::DEFAULT_AGE),
-    );
+    let pattern = wanted.file.as_deref().unwrap_or("*");
+    let age: Nanos = wanted.age.unwrap_or(Corruption::DEFAULT_AGE);
     let is_copied = wanted.mode == FileDamage::OldCopy;
     let copy = is_copied.then(|| select(dir, pattern)).flatten();
     if copy.is_some() {
@@ -226,7 +226,8 @@ mod tests {
 
     #[test]
     fn damage_hits_the_data_of_own_files_only() {
-        let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("data")).unwrap();
         fs::write(dir.path().join("data/0.wal"), [&b"abcdef"[..], &[0; 10_000]].concat()).unwrap();
         fs::write(dir.path().join("data/empty.wal"), [0; 10]).unwrap();

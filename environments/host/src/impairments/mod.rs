@@ -98,7 +98,8 @@ impl ImpairedHost {
     }
 
     pub fn start_tap(&mut self, table: &ProcessTable, patterns: &[String], sink: FindingSink) -> io::Result<()> {
-        let (netns, has_backlog) = (&self.netns, matches!(table.isolation, ProcessIsolation::Sidecar));
+        let netns = &self.netns;
+        let has_backlog = matches!(table.isolation, ProcessIsolation::Sidecar);
         self.tap = Some(in_new_thread(|| {
             if let Some(netns) = netns {
                 setns(netns, CloneFlags::CLONE_NEWNET)?;
@@ -111,7 +112,8 @@ impl ImpairedHost {
 
     pub fn start_stand_in(&self, settings: stand_in::Settings) -> io::Result<()> {
         let unheard: Reporter = Arc::new(|_| false);
-        let (netns, report) = (&self.netns, self.tap.as_ref().map_or(unheard, Tap::reporter));
+        let netns = &self.netns;
+        let report = self.tap.as_ref().map_or(unheard, Tap::reporter);
         in_new_thread(move || {
             if let Some(netns) = netns {
                 setns(netns, CloneFlags::CLONE_NEWNET)?;
@@ -122,7 +124,9 @@ impl ImpairedHost {
 
     /// Runs `work` in the network namespace of the host.
     fn with_flows<T: Send>(&mut self, work: impl FnOnce(&mut FlowFaults) -> io::Result<T> + Send) -> Result<T, String> {
-        let (netns, flows, further) = (&self.netns, &mut self.flows, self.further_addresses.clone());
+        let netns = &self.netns;
+        let flows = &mut self.flows;
+        let further = self.further_addresses.clone();
         let inside = || {
             if let Some(netns) = netns {
                 setns(netns, CloneFlags::CLONE_NEWNET)?;
@@ -140,7 +144,8 @@ impl ImpairedHost {
     }
 
     fn reject(&mut self, fault: u32, Rejection { links, peers, bypass }: &Rejection) -> Result<String, String> {
-        let (host, mut owners) = (self.host, self.further_addresses.clone());
+        let host = self.host;
+        let mut owners = self.further_addresses.clone();
         owners.extend(peers.iter().map(|(name, ip)| (*ip, *name)));
         let ends = |link: &dyn Fn(Name) -> Link| {
             let cut = owners.iter().filter(|(_, peer)| links.contains(&link(**peer)));
@@ -196,12 +201,10 @@ impl ImpairedHost {
     }
 
     pub fn inject(&mut self, table: &mut ProcessTable, injection: &Injection) -> Result<String, String> {
-        let (
-            host,
-            &Injection {
-                fault, bypass, timeout, ..
-            },
-        ) = (self.host, injection);
+        let host = self.host;
+        let &Injection {
+            fault, bypass, timeout, ..
+        } = injection;
         let rng = rng_for_label(injection.seed, &format!("fault {fault} on {host}"));
         let mut peers = injection.addresses.clone();
         peers.remove(&host);

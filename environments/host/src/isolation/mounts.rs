@@ -80,7 +80,8 @@ impl Mount {
 
     /// Returns an error if a process in the local sandbox cannot use this mount.
     pub fn check_usable_in_sandbox(&self) -> Result<()> {
-        let (source, target) = (self.source.display(), self.target.display());
+        let source = self.source.display();
+        let target = self.target.display();
         ensure!(self.source.exists(), "failed to mount {source}: it does not exist");
         ensure!(
             self.target.exists() || !is_system(&self.target),

@@ -152,7 +152,8 @@ impl Restrictions {
         }
         prctl::set_no_new_privs()?;
         // The header selects version 3 and the calling thread. All capability sets are empty (capset(2)).
-        let (mut header, sets) = ([0x2008_0522_u32, 0], [0_u32; 6]);
+        let mut header = [0x2008_0522_u32, 0];
+        let sets = [0_u32; 6];
         // SAFETY: both pointers are valid during the system call.
         Errno::result(unsafe { libc::syscall(libc::SYS_capset, &raw mut header, &sets) })?;
         if let Some(rules) = &self.landlock {
@@ -170,7 +171,8 @@ impl Restrictions {
 fn can_change_user() -> Result<bool> {
     const CAP_SETUID: u32 = 7;
     // The header selects version 3 and the calling thread. The first word is the effective set (capget(2)).
-    let (mut header, mut sets) = ([0x2008_0522_u32, 0], [0_u32; 6]);
+    let mut header = [0x2008_0522_u32, 0];
+    let mut sets = [0_u32; 6];
     // SAFETY: both pointers are valid during the system call.
     Errno::result(unsafe { libc::syscall(libc::SYS_capget, &raw mut header, &raw mut sets) })?;
     Ok(sets[0] & (1 << CAP_SETUID) != 0)

@@ -98,7 +98,9 @@ fn clone_tree(mount: &Mount) -> Result<File> {
 fn set_read_only(tree: &File, flags: libc::c_int) -> Result<()> {
     // The fields of `struct mount_attr`: attr_set, attr_clr, propagation, userns_fd.
     let attributes: [u64; 4] = [libc::MOUNT_ATTR_RDONLY, 0, 0, 0];
-    let (fd, flags, size) = (tree.as_raw_fd(), flags | libc::AT_EMPTY_PATH, size_of_val(&attributes));
+    let fd = tree.as_raw_fd();
+    let flags = flags | libc::AT_EMPTY_PATH;
+    let size = size_of_val(&attributes);
     // SAFETY: both pointers are valid during the system call.
     let result = unsafe { libc::syscall(libc::SYS_mount_setattr, fd, c"".as_ptr(), flags, &attributes, size) };
     Errno::result(result)
@@ -114,7 +116,8 @@ fn attach(tree: Option<&File>, target: &Path) -> Result<()> {
         File::create(target)?;
     }
     let Some(tree) = tree else { return mount_tmpfs(target) };
-    let (fd, flags) = (tree.as_raw_fd(), libc::MOVE_MOUNT_F_EMPTY_PATH);
+    let fd = tree.as_raw_fd();
+    let flags = libc::MOVE_MOUNT_F_EMPTY_PATH;
     // SAFETY: both strings outlive the system call.
     let result = target.with_nix_path(|path| unsafe {
         libc::syscall(

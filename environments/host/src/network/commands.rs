@@ -209,7 +209,9 @@ pub fn verify_firewall_chain(listing: &str, chain: &str, peers: &BTreeMap<IpAddr
         let prefix = format!("-A {chain} ");
         listing.lines().filter_map(|line| line.strip_prefix(&prefix)).collect()
     };
-    let (input, own, jump) = (rules_of("INPUT"), rules_of(chain), format!("-j {chain}"));
+    let input = rules_of("INPUT");
+    let own = rules_of(chain);
+    let jump = format!("-j {chain}");
     if !listing.lines().any(|line| line == format!("-N {chain}")) {
         return Err(format!("the chain {chain} was deleted"));
     }
@@ -309,7 +311,8 @@ pub fn list_rules(family: IpFamily) -> Command {
 /// Finds Splitbrain's rules in the output of [`list_rules`]. Returns descriptions of these rules, together with a
 /// command to remove them.
 pub fn find_own_rules(family: IpFamily, listing: &str) -> (Vec<String>, Option<Command>) {
-    let (mut found, mut text) = (Vec::new(), String::new());
+    let mut found = Vec::new();
+    let mut text = String::new();
     for section in listing.split("\n*").map(|s| s.trim_start_matches('*')) {
         let table = section.lines().next().unwrap_or_default();
         let names = section
@@ -359,7 +362,9 @@ pub fn find_own_rules(family: IpFamily, listing: &str) -> (Vec<String>, Option<C
 
 /// Removes the text between quotation marks from a rule.
 fn unquoted(rule: &str) -> String {
-    let (mut text, mut quoted, mut escaped) = (String::new(), false, false);
+    let mut text = String::new();
+    let mut quoted = false;
+    let mut escaped = false;
     for c in rule.chars() {
         match c {
             _ if escaped => escaped = false,

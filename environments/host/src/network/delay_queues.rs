@@ -122,7 +122,8 @@ impl DelayQueues {
         for (_, lane) in self.lanes.iter_mut().filter(|(name, _)| names.contains(name)) {
             lane.cut = true;
             lane.shaper.clear_backlog();
-            (lane.held, lane.held_bytes) = (0, 0);
+            lane.held = 0;
+            lane.held_bytes = 0;
         }
         self.held.retain(|Reverse(held)| {
             let cut = names.contains(&held.lane);
@@ -190,10 +191,8 @@ impl DelayQueues {
         if copy.delivery_time <= now {
             return emit(out);
         }
-        let (lane, bytes) = (
-            self.lanes.get_mut(&name).expect("the peer has a queue"),
-            packet.len() as u64,
-        );
+        let lane = self.lanes.get_mut(&name).expect("the peer has a queue");
+        let bytes = packet.len() as u64;
         lane.held += 1;
         lane.held_bytes += bytes;
         self.arrivals += 1;

@@ -19,7 +19,8 @@ pub struct Query<'a> {
 impl<'a> Query<'a> {
     /// Returns `None` if the message is no query.
     pub fn parse(message: &'a [u8]) -> Option<Query<'a>> {
-        let (mut labels, mut end) = (Vec::new(), HEADER_BYTES);
+        let mut labels = Vec::new();
+        let mut end = HEADER_BYTES;
         while let length @ 1.. = usize::from(*message.get(end)?) {
             labels.push(String::from_utf8_lossy(message.get(end + 1..=end + length)?).to_ascii_lowercase());
             end += 1 + length;

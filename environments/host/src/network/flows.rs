@@ -107,7 +107,8 @@ impl FlowFaults {
         let queued = NetfilterQueue::open().and_then(|queue| self.try_rule(nothing.enqueue(queue.queue_number())));
         queued.map_err(|e| explain(&e, "the modules nfnetlink_queue, nft_compat and xt_NFQUEUE"))?;
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let (address, _stream) = (listener.local_addr()?, TcpStream::connect(listener.local_addr()?)?);
+        let address = listener.local_addr()?;
+        let _stream = TcpStream::connect(listener.local_addr()?)?;
         let close = || {
             let own = Vec::from_iter(
                 sockets::established()?
@@ -136,7 +137,8 @@ impl FlowFaults {
         if let Some(requests) = wanted.failing_requests() {
             return self.fail_requests(fault, requests, candidates, bypass);
         }
-        let (selected, mode) = (self.select(wanted.clone(), &mut candidates)?, wanted.mode);
+        let selected = self.select(wanted.clone(), &mut candidates)?;
+        let mode = wanted.mode;
         let queue = (mode == ConnectionMode::Hold).then(NetfilterQueue::open).transpose()?;
         let rules_of = |socket: &TcpSocket| {
             let [incoming, outgoing] = [Direction::In, Direction::Out].map(|direction| packets_of(socket, direction));
@@ -179,7 +181,8 @@ impl FlowFaults {
     ) -> io::Result<String> {
         let explained = |e| explain(&e, "the modules nft_chain_nat and nft_redir");
         self.table.enable_redirection().map_err(explained)?;
-        let (&FailingRequests { peer, port, .. }, which) = (wanted, WhichConnection::All);
+        let &FailingRequests { peer, port, .. } = wanted;
+        let which = WhichConnection::All;
         let mode = ConnectionMode::Reset;
         let mut open = self.select(
             ConnectionFault {
@@ -192,7 +195,8 @@ impl FlowFaults {
             &mut candidates,
         )?;
         open.retain(|socket| !socket.is_accepted && socket.remote.is_ipv4());
-        let (proxy, mut peers) = (Proxy::start(wanted.clone())?, self.owners(&candidates));
+        let proxy = Proxy::start(wanted.clone())?;
+        let mut peers = self.owners(&candidates);
         peers.retain(|ip, name| ip.is_ipv4() && peer.is_none_or(|peer| peer == *name));
         let rules = Vec::from_iter(peers.keys().map(|ip| {
             let rule = Rule::new(Direction::Opening).peer(*ip).protocol(true, TCP);
@@ -233,7 +237,8 @@ impl FlowFaults {
         } else {
             "write"
         };
-        let (gate, mut rules) = (Gate::start(fault, interception, peers.clone(), tap)?, Vec::new());
+        let gate = Gate::start(fault, interception, peers.clone(), tap)?;
+        let mut rules = Vec::new();
         // The rules for answers come first, so that no caught request precedes them.
         for direction in [Direction::In, Direction::Out] {
             for rule in peers.iter().map(|ip| Rule::new(direction).peer(*ip)) {
@@ -333,7 +338,8 @@ impl FlowFaults {
     /// Checks that a fault is in effect.
     pub fn verify(&self, fault: u32) -> io::Result<String> {
         let active = (self.active.get(&fault)).ok_or_else(|| io::Error::other("no such fault was injected"))?;
-        let (counters, expected) = (self.table.counters(fault)?, active.rule_count);
+        let counters = self.table.counters(fault)?;
+        let expected = active.rule_count;
         if counters.len() != expected {
             return Err(io::Error::other(format!(
                 "the kernel has {} of {expected} rules",

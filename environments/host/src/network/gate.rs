@@ -80,7 +80,8 @@ impl Gate {
         tap: TapHandle,
     ) -> io::Result<Gate> {
         let queue = NetfilterQueue::open()?;
-        let (queue_number, readiness) = (queue.queue_number(), queue.as_fd().try_clone_to_owned()?);
+        let queue_number = queue.queue_number();
+        let readiness = queue.as_fd().try_clone_to_owned()?;
         tap.set_losing((interception == WriteFault::LostAnswer.into()).then_some(fault));
         let keeper = Arc::new(Mutex::new(Keeper {
             fault,

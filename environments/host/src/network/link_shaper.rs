@@ -210,7 +210,8 @@ mod tests {
     #[track_caller]
     fn check_share(count: usize, ppm: u32) {
         let p = f64::from(ppm) / 1e6;
-        let (mean, dev) = (N as f64 * p, (N as f64 * p * (1.0 - p)).sqrt());
+        let mean = N as f64 * p;
+        let dev = (N as f64 * p * (1.0 - p)).sqrt();
         assert!(
             (count as f64 - mean).abs() <= 4.0 * dev,
             "{count} of {N}, {mean} expected, seed {SEED}"
@@ -281,10 +282,9 @@ mod tests {
 
     #[test]
     fn jitter_is_uniform_around_the_delay() {
-        let (delay, jitter) = (Nanos::millis(50), Nanos::millis(10));
         let all = fates(TrafficShape {
-            delay,
-            jitter,
+            delay: Nanos::millis(50),
+            jitter: Nanos::millis(10),
             ..TrafficShape::default()
         });
         let spans: Vec<u64> = firsts(&all).map(|(now, c)| (c.delivery_time - now).0).collect();

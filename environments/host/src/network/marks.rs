@@ -45,7 +45,8 @@ pub fn list_leftovers() -> Result<Vec<String>, String> {
 /// Removes Splitbrain's firewall rules, qdiscs and test interfaces, and returns their descriptions. If one removal
 /// fails, the other removals are still attempted.
 pub fn remove_leftovers() -> Result<Vec<String>, String> {
-    let (mut removed, mut failures) = (Vec::new(), Vec::new());
+    let mut removed = Vec::new();
+    let mut failures = Vec::new();
     for (found, command) in findings()? {
         match command.map_or(Ok(String::new()), |command| run(&command)) {
             Ok(_) => removed.extend(found),

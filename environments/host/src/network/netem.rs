@@ -105,7 +105,8 @@ pub fn change_qdiscs(
     before: &InterfaceQdiscs,
     wanted: &BTreeMap<Name, (Vec<IpAddr>, TrafficShape)>,
 ) -> Result<(InterfaceQdiscs, Option<Command>), String> {
-    let (mut after, mut text) = (before.clone(), String::new());
+    let mut after = before.clone();
+    let mut text = String::new();
     if wanted.is_empty() {
         if !before.has_no_qdisc() {
             text = format!("qdisc del dev {device} root handle {QDISC_HANDLE}\n");
@@ -151,7 +152,8 @@ fn enter(
     let number = after.band_for(name, shape)?;
     if after.bands.get(&number).is_none_or(|band| band.shape != *shape) {
         let second = after.bands.get(&number).is_some_and(|band| !band.second);
-        let (handle, arguments) = (handle(number, second), shape_to_args(shape)?);
+        let handle = handle(number, second);
+        let arguments = shape_to_args(shape)?;
         *text +=
             &format!("qdisc replace dev {device} parent {QDISC_HANDLE}{number:x} handle {handle} netem {arguments}\n");
         after.bands.insert(number, Band { shape: *shape, second });
@@ -191,7 +193,8 @@ fn leave(device: &str, after: &mut InterfaceQdiscs, name: Name, text: &mut Strin
         return;
     };
     for v6 in peer.families {
-        let (protocol, preference) = (if v6 { "ipv6" } else { "ip" }, preference(peer.slot, v6));
+        let protocol = if v6 { "ipv6" } else { "ip" };
+        let preference = preference(peer.slot, v6);
         *text += &format!("filter del dev {device} parent {QDISC_HANDLE} protocol {protocol} pref {preference}\n");
     }
     if after.members(peer.band) == 0 {
@@ -347,7 +350,8 @@ pub fn list_qdiscs() -> Command {
 /// Finds Splitbrain's qdiscs in the output of [`list_qdiscs`]. Returns descriptions of the qdiscs, and the command that
 /// removes the qdiscs.
 pub fn find_own_qdiscs(listing: &str) -> (Vec<String>, Option<Command>) {
-    let (mut found, mut text) = (Vec::new(), String::new());
+    let mut found = Vec::new();
+    let mut text = String::new();
     for line in listing.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
         let device = words.iter().skip_while(|word| **word != "dev").nth(1);

@@ -80,7 +80,8 @@ impl Requester {
     /// Sends a request, and returns all messages of the answer except acknowledgements.
     pub(crate) fn dump(&self, request: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         self.0.send(request, 0)?;
-        let (mut messages, mut failure) = (Vec::new(), None);
+        let mut messages = Vec::new();
+        let mut failure = None;
         loop {
             let packet = match self.0.recv_from_full() {
                 Ok((packet, _)) => packet,

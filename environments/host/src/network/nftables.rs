@@ -111,7 +111,8 @@ impl Rule {
     }
 
     fn tcp_flag(self, flag: u8, is_set: bool) -> Rule {
-        let (mask, zero) = (nested(&[(1, &[flag])]), nested(&[(1, &[0])]));
+        let mask = nested(&[(1, &[flag])]);
+        let zero = nested(&[(1, &[0])]);
         let data: [Attribute; 5] = [
             (1, &REGISTER),
             (2, &REGISTER),
@@ -189,9 +190,11 @@ impl Rule {
     /// Changes the destination of new connections, unless their socket has `own_mark`.
     pub fn divert(self, ip: Ipv4Addr, port: u16, own_mark: u32) -> Rule {
         const OF_DESTINATION: u32 = 1;
-        let (second, family) = (be(2), libc::AF_INET.to_be_bytes());
+        let second = be(2);
+        let family = libc::AF_INET.to_be_bytes();
         let rule = self.meta(libc::NFT_META_MARK).compare(false, &own_mark.to_ne_bytes());
-        let (ip, port) = (nested(&[(1, &ip.octets())]), nested(&[(1, &port.to_be_bytes())]));
+        let ip = nested(&[(1, &ip.octets())]);
+        let port = nested(&[(1, &port.to_be_bytes())]);
         rule.then("immediate", &[(1, &REGISTER), (2 | NESTED, &ip)])
             .then("immediate", &[(1, &second), (2 | NESTED, &port)])
             .then(
@@ -272,7 +275,8 @@ pub struct Diversions {
 impl Diversions {
     /// The rules precede those with which Docker diverts DNS queries.
     pub fn create(rules: &[Rule]) -> io::Result<Diversions> {
-        let (hook, priority) = (libc::NF_INET_LOCAL_OUT, libc::NF_IP_PRI_NAT_DST - 1);
+        let hook = libc::NF_INET_LOCAL_OUT;
+        let priority = libc::NF_IP_PRI_NAT_DST - 1;
         let mut requests = vec![
             creation(NEW_TABLE, &[(1, DIVERSIONS), (2, &be(OWNER))]),
             chain_creation(DIVERSIONS, Direction::Opening, hook, priority, b"nat\0"),
@@ -322,7 +326,8 @@ impl Table {
 
     /// Adds the chain of [`Direction::Opening`], if it is missing. It makes the kernel track all connections.
     pub fn enable_redirection(&self) -> io::Result<()> {
-        let (hook, priority) = (libc::NF_INET_LOCAL_OUT, libc::NF_IP_PRI_NAT_DST);
+        let hook = libc::NF_INET_LOCAL_OUT;
+        let priority = libc::NF_IP_PRI_NAT_DST;
         self.commit(&[chain_creation(TABLE, Direction::Opening, hook, priority, b"nat\0")])
     }
 

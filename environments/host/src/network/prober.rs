@@ -99,7 +99,8 @@ impl Prober {
             sockets.push(socket.try_clone().map_err(failed)?);
         }
         let inbox = Arc::new(Mutex::new(Inbox::default()));
-        let (wake, letters) = (stop.clone(), inbox.clone());
+        let wake = stop.clone();
+        let letters = inbox.clone();
         let thread = std::thread::Builder::new().name("probes".into()).spawn(move || {
             let ended = SigSet::all().thread_block().map_err(io::Error::from);
             if let Err(e) = ended.and_then(|()| receive(&sockets, &wake, &letters)) {
@@ -313,7 +314,8 @@ fn read(bytes: &[u8]) -> Datagram {
 /// numbers.
 fn udp_checksum_errors(snmp: &str) -> Option<u64> {
     let mut lines = snmp.lines().filter_map(|line| line.strip_prefix("Udp: "));
-    let (names, numbers) = (lines.next()?, lines.next()?);
+    let names = lines.next()?;
+    let numbers = lines.next()?;
     let at = names.split(' ').position(|name| name == "InCsumErrors")?;
     numbers.split(' ').nth(at)?.parse().ok()
 }

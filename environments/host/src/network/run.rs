@@ -91,7 +91,9 @@ fn explain(status: i32, err: &str) -> String {
 }
 
 fn execute(command: &Command) -> io::Result<(Option<i32>, String, String)> {
-    let (mut input, out, err) = (memory()?, memory()?, memory()?);
+    let mut input = memory()?;
+    let out = memory()?;
+    let err = memory()?;
     input.write_all(command.stdin.as_bytes())?;
     input.seek(SeekFrom::Start(0))?;
     let mut child = process::Command::new("/bin/sh")

@@ -144,7 +144,9 @@ fn shape(words: &[&str]) -> TrafficShape {
 
 /// Runs a script. Returns the script with the actual output instead of the expected output.
 fn replay(text: &str) -> String {
-    let (mut host, mut result, mut lines) = (Host::default(), String::new(), text.lines());
+    let mut host = Host::default();
+    let mut result = String::new();
+    let mut lines = text.lines();
     while let Some(line) = lines.next() {
         writeln!(result, "{line}").expect("writing to a string cannot fail");
         if line == "----" {
@@ -175,7 +177,8 @@ fn scripts_come_out_as_written() {
             std::fs::write(path, &got).expect("a script");
         } else if want != got {
             let same = want.lines().zip(got.lines()).take_while(|(a, b)| a == b).count();
-            let (want, got) = (want.lines().nth(same), got.lines().nth(same));
+            let want = want.lines().nth(same);
+            let got = got.lines().nth(same);
             writeln!(failures, "{name}, line {}:\n- {want:?}\n+ {got:?}", same + 1)
                 .expect("writing to a string cannot fail");
         }

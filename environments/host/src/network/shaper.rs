@@ -218,7 +218,9 @@ impl Engine {
     }
 
     fn release(&mut self) {
-        let (queue, duplicator, broken) = (&self.queue, &self.duplicator, &mut self.broken);
+        let queue = &self.queue;
+        let duplicator = &self.duplicator;
+        let broken = &mut self.broken;
         self.lanes
             .release_due_packets(now(), &mut |out| emit(queue, duplicator, broken, out));
     }

@@ -64,7 +64,8 @@ pub fn receiving() -> io::Result<Vec<TcpSocket>> {
 }
 
 fn connections(states: u32) -> io::Result<Vec<TcpSocket>> {
-    let (netlink, mut all) = (Requester::open(NETLINK_SOCK_DIAG)?, Vec::new());
+    let netlink = Requester::open(NETLINK_SOCK_DIAG)?;
+    let mut all = Vec::new();
     for family in [libc::AF_INET, libc::AF_INET6] {
         let query = query(family as u8, states | 1 << LISTENING, &[0; ID_BYTES]);
         let messages = netlink.dump(&encode_request(LIST, libc::NLM_F_DUMP, &query, &[]))?;

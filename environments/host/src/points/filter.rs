@@ -126,7 +126,8 @@ impl Installer {
     /// listener, so the tested program cannot answer its own calls.
     pub fn install(&self) -> io::Result<()> {
         let listener = self.add_filter()?;
-        let (mut byte, mut control) = (0_u8, [0_u64; 4]);
+        let mut byte = 0_u8;
+        let mut control = [0_u64; 4];
         let mut data = libc::iovec {
             iov_base: (&raw mut byte).cast(),
             iov_len: 1,
@@ -134,11 +135,13 @@ impl Installer {
         // SAFETY: zero is a valid `msghdr`. `control` is aligned, and has room for a header and one descriptor.
         unsafe {
             let mut message: libc::msghdr = std::mem::zeroed();
-            (message.msg_iov, message.msg_iovlen) = (&raw mut data, 1);
+            message.msg_iov = &raw mut data;
+            message.msg_iovlen = 1;
             message.msg_control = control.as_mut_ptr().cast();
             message.msg_controllen = libc::CMSG_SPACE(size_of::<RawFd>() as u32) as _;
             let header = libc::CMSG_FIRSTHDR(&message);
-            ((*header).cmsg_level, (*header).cmsg_type) = (libc::SOL_SOCKET, libc::SCM_RIGHTS);
+            (*header).cmsg_level = libc::SOL_SOCKET;
+            (*header).cmsg_type = libc::SCM_RIGHTS;
             (*header).cmsg_len = libc::CMSG_LEN(size_of::<RawFd>() as u32) as _;
             libc::CMSG_DATA(header)
                 .cast::<RawFd>()
@@ -196,7 +199,8 @@ pub(super) struct Listener(OwnedFd);
 impl Listener {
     /// Waits until the child has installed its filter. Fails if the [`Installer`] is dropped before.
     pub fn receive(socket: &OwnedFd) -> io::Result<Listener> {
-        let (mut byte, mut control) = ([0], nix::cmsg_space!(RawFd));
+        let mut byte = [0];
+        let mut control = nix::cmsg_space!(RawFd);
         let mut data = [IoSliceMut::new(&mut byte)];
         let message = recvmsg::<UnixAddr>(
             socket.as_raw_fd(),

@@ -101,9 +101,11 @@ impl Points {
         if calls.is_empty() {
             return Ok(None);
         }
-        let (recorder, subjects) = (Recorder::new(recorded), Subjects::new(dir));
+        let recorder = Recorder::new(recorded);
+        let subjects = Subjects::new(dir);
         let (installer, receiver) = Installer::new(&calls)?;
-        let (points, log) = (self.clone(), File::from(log.try_clone()?));
+        let points = self.clone();
+        let log = File::from(log.try_clone()?);
         spawn_named("points", move || {
             // Without a listener, the start of the process has failed, and its caller reports the cause.
             if let Ok(listener) = Listener::receive(&receiver) {
@@ -149,7 +151,8 @@ impl Points {
             is_after: after,
         });
         let line = format!("{REACHED_LINE}: {}\n", armed.reached.as_deref().unwrap_or_default());
-        let (points, process) = (self.clone(), process.clone());
+        let points = self.clone();
+        let process = process.clone();
         // Without this thread, the point has no event, and the healing releases the call.
         let _ = spawn_named("point", move || {
             if after {

@@ -67,7 +67,8 @@ pub fn set_disk_fault(
 /// Checks that the given disk fault is still active on `host`. The returned text states whether the fault has affected
 /// a process.
 pub fn verify_disk_fault(members: &ProcessTable, host: Name, disk: Disk) -> Result<String, String> {
-    let (mut has_layer, mut has_effect) = (false, false);
+    let mut has_layer = false;
+    let mut has_effect = false;
     for (_, dir) in members.working_dirs_on(host) {
         let Some(request) = read::<DiskRequest>(&disk::disk_layer_file(dir, DISK_FAULT_REQUEST_FILE))? else {
             continue;

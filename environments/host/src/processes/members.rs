@@ -124,7 +124,8 @@ impl ProcessTable {
 
     /// Gives the later processes of `host` to a pacer that has answered.
     pub(crate) fn add_pacer(&mut self, host: Name, pacer: Pacer) {
-        let (pid, all) = (pacer.pid().as_raw(), tree::all_processes().unwrap_or_default());
+        let pid = pacer.pid().as_raw();
+        let all = tree::all_processes().unwrap_or_default();
         let children = all.iter().filter(|it| it.parent == pid).map(|it| it.pid);
         self.spared.extend(children.chain([pid]));
         self.pacers.insert(host, pacer);

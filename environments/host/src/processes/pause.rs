@@ -165,7 +165,8 @@ fn proof(host: Name, members: &ProcessTable, everything: &[(Name, Pid)], before:
     let mut saw: Vec<String> = named
         .iter()
         .map(|member| {
-            let (process, pid) = (&member.process, member.pid);
+            let process = &member.process;
+            let pid = member.pid;
             if before.contains(&pid) {
                 return format!("{process} (pid {pid}) was {state} already", state = change.state);
             }

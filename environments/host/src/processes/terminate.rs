@@ -21,7 +21,8 @@ pub(super) fn terminate(
 ) -> Result<&'static str, String> {
     // The process is not reaped yet, so the signals cannot fail or reach another process.
     let _ = kill(pid, Signal::SIGSTOP);
-    let (deadline, has_proc) = (Instant::now() + patience, members.can_list_processes());
+    let deadline = Instant::now() + patience;
+    let has_proc = members.can_list_processes();
     // A traced process also stops at its system calls, and would then take the signal at once.
     let is_traced = (members.running.iter()).any(|it| it.pid == pid && !it.stopped && members.pacer(it.host).is_some());
     let awaits_report =

@@ -172,7 +172,8 @@ struct Trace {
 
 impl Trace {
     fn start(find: impl Fn() -> Vec<i32> + Send + 'static, how: Seize) -> Result<Trace, String> {
-        let ((report, seized), (ending, end)) = (channel(), channel());
+        let (report, seized) = channel();
+        let (ending, end) = channel();
         let tracer = std::thread::Builder::new().spawn(move || {
             let threads = seize(find, how);
             let _ = report.send(threads.clone());
@@ -195,7 +196,8 @@ impl Trace {
     fn end(self, kills: bool) {
         let _ = self.ending.send(kills);
         // The kernel releases the traced threads after the join has returned.
-        let (tracer, deadline) = (self.tracer.join(), Instant::now() + PATIENCE);
+        let tracer = self.tracer.join();
+        let deadline = Instant::now() + PATIENCE;
         let exists = |tracer| std::path::Path::new(&format!("/proc/self/task/{tracer}")).exists();
         while tracer.as_ref().is_ok_and(exists) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(1));
@@ -205,7 +207,8 @@ impl Trace {
 
 /// Traces all threads. A pause repeats this until they have stopped, because a thread can start another one.
 fn seize(find: impl Fn() -> Vec<i32>, how: Seize) -> Result<Vec<i32>, String> {
-    let (mut seized, deadline) = (BTreeSet::new(), Instant::now() + PATIENCE);
+    let mut seized = BTreeSet::new();
+    let deadline = Instant::now() + PATIENCE;
     let options = if how == Seize::Kill { libc::PTRACE_O_EXITKILL } else { 0 };
     loop {
         let had_stopped = !seized.iter().any(|thread| is_moving(*thread));
@@ -255,7 +258,8 @@ mod tests {
 
     #[test]
     fn a_paused_process_continues_after_the_pause() {
-        let ((mut child, find), mut pause) = (cat(), None);
+        let (mut child, find) = cat();
+        let mut pause = None;
         assert!(
             execute(Order::Verify, &mut pause, find)
                 .unwrap_err()
@@ -271,7 +275,8 @@ mod tests {
     #[test]
     fn a_kill_is_sigkill_also_during_a_pause() {
         for first in [Order::Find, Order::Pause] {
-            let ((mut child, find), mut pause) = (cat(), None);
+            let (mut child, find) = cat();
+            let mut pause = None;
             execute(first, &mut pause, find).unwrap();
             execute(Order::Kill, &mut pause, find).unwrap();
             assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGKILL));

@@ -295,7 +295,8 @@ fn who_stands_still_for_good_is_ended_by_heal() {
 }
 
 fn strangers_stay() {
-    let (place, other) = (Place::new(), Place::new());
+    let place = Place::new();
+    let other = Place::new();
     // The second agent runs on another test host. Both test hosts share one process table.
     let mut command = other.command("serve");
     // SAFETY: the closure makes only one system call.

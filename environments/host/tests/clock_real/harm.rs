@@ -56,7 +56,9 @@ fn a_busy_process_survives_many_patches() {
     let mut busy = Subject::own(&["busy", "16"]);
     let before = vdso(busy.pid());
     let processes = busy.processes();
-    let (mut clocks, mut stops, mut restores) = (ClockFaults::new(None), Vec::new(), Vec::new());
+    let mut clocks = ClockFaults::new(None);
+    let mut stops = Vec::new();
+    let mut restores = Vec::new();
     let mut last = busy.line("");
     for round in 0..rounds {
         let offset = if round % 2 == 0 { HOUR } else { -HOUR };
@@ -92,7 +94,9 @@ fn a_busy_process_survives_many_patches() {
 
 fn stops_are_short() {
     let dir = tempfile::tempdir().unwrap();
-    let (etcd, jvm, own) = (Etcd::start(), Subject::jvm(dir.path()), Subject::own(&["clocks"]));
+    let etcd = Etcd::start();
+    let jvm = Subject::jvm(dir.path());
+    let own = Subject::own(&["clocks"]);
     for (name, pid) in [
         ("etcd", etcd.pid()),
         ("jvm", jvm.pid()),
@@ -231,7 +235,8 @@ fn what_ends_meanwhile_is_no_error() {
     for round in 0..40 {
         let mut subject = Subject::own(&["busy", "4"]);
         let mut again = Subject::own(&["again"]);
-        let (pid, processes) = (subject.pid(), subject.processes());
+        let pid = subject.pid();
+        let processes = subject.processes();
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 std::thread::sleep(Duration::from_micros(round * 37));
@@ -291,7 +296,8 @@ fn a_strobe_comes_and_goes() {
             .contains("reads +1h (alternates with the correct time)"),
         "{proofs:?}"
     );
-    let (mut here, mut turns) = (true, 0);
+    let mut here = true;
+    let mut turns = 0;
     let begin = Instant::now();
     while turns < 6 {
         assert!(begin.elapsed() < Duration::from_secs(20), "{turns} turns only");

@@ -245,7 +245,8 @@ fn etcd_is_moved() {
         println!("  a lease of {first}s has {second}s left: {}", proofs[0].observed);
         // etcd rounds `first` and `second` to seconds, so their difference can be wrong by one second.
         let fell = (first - second) as f64;
-        let (least, most) = ((c - b) as f64 * rate.min(1.0), (d - a) as f64 * rate.max(1.0));
+        let least = (c - b) as f64 * rate.min(1.0);
+        let most = (d - a) as f64 * rate.max(1.0);
         let [least, most] = [least, most].map(|ns| (ns + offset as f64) / 1e9);
         assert!(
             (least - 1.0..=most + 1.0).contains(&fell),

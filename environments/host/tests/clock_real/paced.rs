@@ -99,8 +99,10 @@ const WAITS: [(&str, fn()); 12] = [
         libc::sigwait(&signals(&[libc::SIGALRM]), &mut 0);
     }),
     ("posix timer", || unsafe {
-        let (mut event, mut timer): (libc::sigevent, _) = (std::mem::zeroed(), null_mut());
-        (event.sigev_notify, event.sigev_signo) = (libc::SIGEV_SIGNAL, libc::SIGUSR1);
+        let mut event: libc::sigevent = std::mem::zeroed();
+        let mut timer = null_mut();
+        event.sigev_notify = libc::SIGEV_SIGNAL;
+        event.sigev_signo = libc::SIGUSR1;
         libc::timer_create(libc::CLOCK_MONOTONIC, &mut event, &mut timer);
         libc::timer_settime(timer, 0, &ONCE, null_mut());
         libc::sigwait(&signals(&[libc::SIGUSR1]), &mut 0);
@@ -108,8 +110,12 @@ const WAITS: [(&str, fn()); 12] = [
     ("socket", || {
         let (mut stream, _listener) = connection();
         stream.set_read_timeout(Some(WAIT)).unwrap();
-        let (idle, mut found, mut size) = (5000, 0, 4);
-        let (socket, level, name) = (stream.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_KEEPIDLE);
+        let idle = 5000;
+        let mut found = 0;
+        let mut size = 4;
+        let socket = stream.as_raw_fd();
+        let level = libc::IPPROTO_TCP;
+        let name = libc::TCP_KEEPIDLE;
         unsafe { libc::setsockopt(socket, level, name, (&raw const idle).cast(), 4) };
         // A read that has begun keeps its timeout.
         std::thread::sleep(WAIT / 2);
@@ -160,7 +166,8 @@ fn start(pacer: Option<&Pacer>, command: &mut Command) -> (Child, Receiver<Strin
         unsafe { command.pre_exec(move || admission.wait()) };
     }
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-    let (output, (sender, lines)) = (BufReader::new(child.stdout.take().unwrap()), channel());
+    let output = BufReader::new(child.stdout.take().unwrap());
+    let (sender, lines) = channel();
     std::thread::spawn(move || {
         output
             .lines()
@@ -197,7 +204,8 @@ fn each_kind_of_wait_follows_a_new_speed() {
 }
 
 fn a_skew_reaches_later_programs() {
-    let (pacer, year) = (pacer(), 365 * 86_400);
+    let pacer = pacer();
+    let year = 365 * 86_400;
     pacer.obey(PaceOrder::Change(SPEED)).unwrap();
     let skew = Skew {
         clocks: SkewedClocks::Realtime,
@@ -219,7 +227,9 @@ fn a_skew_reaches_later_programs() {
 }
 
 fn files_have_the_time_of_the_run() {
-    let (pacer, dir, day) = (pacer(), tempfile::tempdir().unwrap(), 86_400);
+    let pacer = pacer();
+    let dir = tempfile::tempdir().unwrap();
+    let day = 86_400;
     let run = |days: i64, script| {
         let line = TimeLine::default().ahead_by(days * day * 1_000_000_000);
         pacer.obey(PaceOrder::Follow(line)).unwrap();
@@ -254,7 +264,8 @@ fn only_valkey_finds_no_processor_flags() {
 }
 
 fn a_gate_opens_only_for_its_pacer() {
-    let (pacer, dir) = (pacer(), tempfile::tempdir().unwrap());
+    let pacer = pacer();
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("gate");
     std::fs::write(&file, gate::executable().unwrap()).unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o755)).unwrap();

@@ -142,10 +142,12 @@ pub fn interrupted() -> ExitCode {
         let function: extern "C" fn(usize, usize) = std::mem::transmute(entry);
         ENTRY.store(entry as u64, Ordering::Relaxed);
         let mut action: libc::sigaction = std::mem::zeroed();
-        (action.sa_sigaction, action.sa_flags) = (on_alarm as *const () as usize, libc::SA_SIGINFO);
+        action.sa_sigaction = on_alarm as *const () as usize;
+        action.sa_flags = libc::SA_SIGINFO;
         libc::sigaction(libc::SIGALRM, &raw const action, std::ptr::null_mut());
         let mut timer: libc::itimerval = std::mem::zeroed();
-        (timer.it_value.tv_usec, timer.it_interval.tv_usec) = (200, 200);
+        timer.it_value.tv_usec = 200;
+        timer.it_interval.tv_usec = 200;
         libc::setitimer(libc::ITIMER_REAL, &raw const timer, std::ptr::null_mut());
         while ENTRY.load(Ordering::Relaxed) != 0 {
             function(0, 0);

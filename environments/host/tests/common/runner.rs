@@ -19,7 +19,8 @@ pub fn run<'a, C: 'a>(
     call: impl Fn(&C),
 ) -> ExitCode {
     let list = std::env::args().any(|arg| arg == "--list");
-    let (mut passed, mut failed) = (0, 0);
+    let mut passed = 0;
+    let mut failed = 0;
     for (name, case) in cases.into_iter().filter(|(name, _)| name.contains(filter)) {
         if list {
             println!("{name}: test");

@@ -31,11 +31,13 @@ fn link(net: &Net, src: usize, dst: usize) -> Ends<'_> {
 
 fn probe() {
     let net = Net::new(2);
-    let (mut n1, mut n2) = (net.wire(0, None), net.wire(1, None));
+    let mut n1 = net.wire(0, None);
+    let mut n2 = net.wire(1, None);
     let wave = burst(net.hosts[1].name, 100, 1000);
     let sent = net.hosts[0].inside(|| n1.send_probes(std::slice::from_ref(&wave)).unwrap());
     assert_eq!(sent.len(), 100);
-    let (start, mut all) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut all = Vec::new();
     while all.len() < 100 {
         assert!(start.elapsed() < PATIENCE, "{} of 100 came", all.len());
         all.extend(n2.take_probe_report().unwrap().arrived_probes);
@@ -81,7 +83,8 @@ fn both_families() {
         peers.values_mut().for_each(|addresses| addresses.reverse());
         peers
     };
-    let (mut n1, mut n2) = (net.wire(0, None), net.wire(1, None));
+    let mut n1 = net.wire(0, None);
+    let mut n2 = net.wire(1, None);
     n1.set_peers(&peers(0)).unwrap();
     link(&net, 0, 1).until(&mut n1, &mut n2, came);
     net.hosts[1].inside(|| n2.block(&[name]).unwrap());
@@ -97,7 +100,8 @@ fn both_families() {
 
 fn v4_alone() {
     let net = Net::new(2);
-    let (name, ip) = (net.hosts[0].name, net.hosts[0].addresses[0]);
+    let name = net.hosts[0].name;
+    let ip = net.hosts[0].addresses[0];
     let mut n2 = net.wire(1, None);
     n2.set_peers(&[(name, vec![ip])].into()).unwrap();
     let proofs = net.hosts[1].inside(|| n2.block(&[name]).unwrap());
@@ -107,7 +111,8 @@ fn v4_alone() {
 
 fn sabotage() {
     let net = Net::new(2);
-    let (mut n1, mut n2) = (net.wire(0, None), net.wire(1, Some(FaultBypass(FaultKind::Partition))));
+    let mut n1 = net.wire(0, None);
+    let mut n2 = net.wire(1, Some(FaultBypass(FaultKind::Partition)));
     let name = net.hosts[0].name;
     net.hosts[1].inside(|| n2.block(&[name]).unwrap());
     let (seen, _) = link(&net, 0, 1).until(&mut n1, &mut n2, came);
@@ -125,7 +130,8 @@ pub const FIREWALL: &str = "
 
 fn others() {
     let net = Net::new(2);
-    let (host, name) = (&net.hosts[1], net.hosts[0].name);
+    let host = &net.hosts[1];
+    let name = net.hosts[0].name;
     host.sh(FIREWALL);
     let before = host.rules();
     let mut n2 = net.wire(1, None);
@@ -147,7 +153,8 @@ fn others() {
 
 fn crash() {
     let net = Net::new(2);
-    let (host, name) = (&net.hosts[1], net.hosts[0].name);
+    let host = &net.hosts[1];
+    let name = net.hosts[0].name;
     host.sh(FIREWALL);
     let before = host.rules();
     assert_eq!(host.inside(NetworkFaults::list_leftovers), Ok(vec![]));
@@ -184,7 +191,8 @@ fn crash() {
 
 fn stolen() {
     let net = Net::new(2);
-    let (host, name) = (&net.hosts[1], net.hosts[0].name);
+    let host = &net.hosts[1];
+    let name = net.hosts[0].name;
     let mut n2 = net.wire(1, None);
     host.inside(|| n2.block(&[name]).unwrap());
     host.sh("iptables -F SPLITBRAIN-IN");

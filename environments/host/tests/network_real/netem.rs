@@ -52,7 +52,8 @@ fn effects() {
     let Some((net, [mut n1, mut n2, mut n3])) = with_netem() else {
         return;
     };
-    let [first, second] = [net.hosts[1].name, net.hosts[2].name];
+    let first = net.hosts[1].name;
+    let second = net.hosts[2].name;
     let out = |n1: &mut NetworkFaults, names: &[Name], shape: TrafficShape| {
         let proofs = net.hosts[0].inside(|| n1.shape_traffic_to(names, shape).expect("a shape"));
         println!("   {}", proofs[0].observed);
@@ -150,7 +151,8 @@ fn to(net: &Net, n1: &mut NetworkFaults, name: Name, count: u32) -> BTreeMap<u64
 }
 
 fn until(net: &Net, at: usize, wire: &mut NetworkFaults, count: usize) -> ProbeReport {
-    let (start, mut all) = (Instant::now(), ProbeReport::default());
+    let start = Instant::now();
+    let mut all = ProbeReport::default();
     while all.arrived_probes.len() < count {
         assert!(
             start.elapsed() < PATIENCE,
@@ -170,7 +172,8 @@ fn undone() {
     let Some((net, [mut n1, mut n2, _n3])) = with_netem() else {
         return;
     };
-    let (host, names) = (&net.hosts[0], [net.hosts[1].name, net.hosts[2].name]);
+    let host = &net.hosts[0];
+    let names = [net.hosts[1].name, net.hosts[2].name];
     let listing = || host.sh("tc qdisc show dev eth0; tc filter show dev eth0");
     let before = listing();
     let slow = TrafficShape {
@@ -215,13 +218,11 @@ fn refusals() {
     assert_eq!(host.inside(NetworkFaults::list_leftovers), Ok(vec![]));
     let before = host.sh("tc qdisc show; ip -o link | cut -d' ' -f2");
     let mut n1 = net.wire(0, None);
-    let (names, shape) = (
-        [net.hosts[1].name],
-        TrafficShape {
-            delay: millis(1),
-            ..TrafficShape::default()
-        },
-    );
+    let names = [net.hosts[1].name];
+    let shape = TrafficShape {
+        delay: millis(1),
+        ..TrafficShape::default()
+    };
     let set = host.inside(|| n1.shape_traffic_to(&names, shape));
     if lacks {
         let why = set.unwrap_err();

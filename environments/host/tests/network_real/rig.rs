@@ -19,7 +19,8 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Enters namespaces in which this process has all necessary capabilities.
 pub fn enter() {
-    let (uid, gid) = (nix::unistd::geteuid(), nix::unistd::getegid());
+    let uid = nix::unistd::geteuid();
+    let gid = nix::unistd::getegid();
     if !uid.is_root() {
         unshare(CloneFlags::CLONE_NEWUSER).expect("a user namespace");
         for (file, text) in [
@@ -163,7 +164,9 @@ impl Ends<'_> {
         dst: &mut NetworkFaults,
         enough: impl Fn(&ProbeReport) -> bool,
     ) -> (ProbeReport, u32) {
-        let (start, mut all, mut sent) = (Instant::now(), ProbeReport::default(), 0);
+        let start = Instant::now();
+        let mut all = ProbeReport::default();
+        let mut sent = 0;
         let to = self.net.hosts[self.dst].name;
         while !enough(&all) {
             assert!(start.elapsed() < PATIENCE, "not seen in {sent} probes: {all:?}");
@@ -171,7 +174,8 @@ impl Ends<'_> {
             sent += 1;
             let seen = self.net.hosts[self.dst].inside(|| dst.take_probe_report().expect("probes"));
             all.arrived_probes.extend(seen.arrived_probes);
-            (all.dropped_packets, all.damaged_packets) = (seen.dropped_packets, seen.damaged_packets);
+            all.dropped_packets = seen.dropped_packets;
+            all.damaged_packets = seen.damaged_packets;
         }
         (all, sent)
     }
@@ -249,8 +253,10 @@ pub fn take_away_netfilter_sockets() {
     for entry in fs::read_dir("/proc/self/fd").expect("our descriptors") {
         let name = entry.expect("a descriptor").file_name();
         let fd: i32 = name.to_str().and_then(|n| n.parse().ok()).expect("a number");
-        let (mut protocol, mut length): (i32, libc::socklen_t) = (0, 4);
-        let (at, len) = ((&raw mut protocol).cast(), &raw mut length);
+        let mut protocol: i32 = 0;
+        let mut length: libc::socklen_t = 4;
+        let at = (&raw mut protocol).cast();
+        let len = &raw mut length;
         // SAFETY: `getsockopt` writes at most four bytes into `protocol`. Other code uses the replaced descriptor only
         // through its number.
         unsafe {

@@ -40,7 +40,8 @@ fn delay_at_n2(net: &Net, n2: &mut NetworkFaults, delay: Nanos) {
 
 fn pair() -> (Net, NetworkFaults, NetworkFaults) {
     let net = Net::new(2);
-    let (n1, n2) = (net.wire(0, None), net.wire(1, None));
+    let n1 = net.wire(0, None);
+    let n2 = net.wire(1, None);
     (net, n1, n2)
 }
 
@@ -57,7 +58,8 @@ pub fn wave(
         n1.send_probes(&[burst(net.hosts[1].name, count, payload)])
             .expect("probes")
     });
-    let (start, mut all) = (Instant::now(), ProbeReport::default());
+    let start = Instant::now();
+    let mut all = ProbeReport::default();
     while !enough(&all) {
         assert!(
             start.elapsed() < PATIENCE,
@@ -66,7 +68,8 @@ pub fn wave(
         );
         let seen = net.hosts[1].inside(|| n2.take_probe_report().expect("probes"));
         all.arrived_probes.extend(seen.arrived_probes);
-        (all.dropped_packets, all.damaged_packets) = (seen.dropped_packets, seen.damaged_packets);
+        all.dropped_packets = seen.dropped_packets;
+        all.damaged_packets = seen.damaged_packets;
     }
     (sent.into_iter().collect(), all)
 }
@@ -126,7 +129,8 @@ fn jitter() {
 #[track_caller]
 fn check_share(count: usize, of: usize, ppm: u32) {
     let p = f64::from(ppm) / 1e6;
-    let (mean, dev) = (of as f64 * p, (of as f64 * p * (1.0 - p)).sqrt());
+    let mean = of as f64 * p;
+    let dev = (of as f64 * p * (1.0 - p)).sqrt();
     assert!(
         (count as f64 - mean).abs() <= 6.0 * dev,
         "{count} of {of}, {mean} expected"
@@ -350,7 +354,8 @@ fn healed() {
 
 fn sabotage() {
     let net = Net::new(2);
-    let (mut n1, mut n2) = (net.wire(0, None), net.wire(1, Some(FaultBypass(FaultKind::Packet))));
+    let mut n1 = net.wire(0, None);
+    let mut n2 = net.wire(1, Some(FaultBypass(FaultKind::Packet)));
     let shape = TrafficShape {
         loss_ppm: 1_000_000,
         ..TrafficShape::default()

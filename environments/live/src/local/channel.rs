@@ -126,7 +126,8 @@ pub(crate) fn send<T: Serialize>(socket: &impl AsFd, message: &T, fds: &[RawFd])
 fn send_packet(socket: &impl AsFd, more: u8, part: &[u8], fds: &[RawFd]) -> io::Result<()> {
     let rights = [ControlMessage::ScmRights(fds)];
     let control: &[ControlMessage] = if fds.is_empty() { &[] } else { &rights };
-    let (raw, more) = (socket.as_fd().as_raw_fd(), [more]);
+    let raw = socket.as_fd().as_raw_fd();
+    let more = [more];
     let slices = [IoSlice::new(&more), IoSlice::new(part)];
     loop {
         match sendmsg::<UnixAddr>(raw, &slices, control, MsgFlags::MSG_NOSIGNAL, None) {
@@ -138,7 +139,8 @@ fn send_packet(socket: &impl AsFd, more: u8, part: &[u8], fds: &[RawFd]) -> io::
 
 /// Receives a message. Returns `None` if the other process has ended.
 pub(crate) fn receive<T: DeserializeOwned>(socket: &impl AsFd) -> io::Result<Option<(T, Vec<OwnedFd>)>> {
-    let (mut message, mut fds) = (Vec::new(), Vec::new());
+    let mut message = Vec::new();
+    let mut fds = Vec::new();
     let mut packet = vec![0; PART + 1];
     loop {
         let Some(length) = receive_packet(socket, &mut packet, &mut fds)? else {

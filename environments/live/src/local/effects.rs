@@ -117,25 +117,31 @@ impl LinkTestPlan {
             Duration::ZERO
         };
         if let Some(took) = took {
-            let (span, wire) = (seen.arrival_span, self.wire(seen.arrived_probes).saturating_add(least));
+            let span = seen.arrival_span;
+            let wire = self.wire(seen.arrived_probes).saturating_add(least);
             if self.shape.loss_ppm >= 1_000_000 {
                 return Some("a probe arrived, but the link must lose all packets".into());
             }
             if took < least {
-                let (took, least) = (Nanos::from(took), Nanos::from(least));
+                let took = Nanos::from(took);
+                let least = Nanos::from(least);
                 return Some(format!(
                     "a probe arrived after {took}, but the delay must be at least {least}"
                 ));
             }
             if self.shape.max_bytes_per_second > 0 && span < wire {
                 let bytes = seen.arrived_probes as usize * (self.payload + HEADERS);
-                let (span, wire, rate) = (Nanos::from(span), Nanos::from(wire), self.shape.max_bytes_per_second);
+                let span = Nanos::from(span);
+                let wire = Nanos::from(wire);
+                let rate = self.shape.max_bytes_per_second;
                 return Some(format!(
                     "{bytes} bytes arrived in {span}, but need at least {wire} at {rate} B/s"
                 ));
             }
         }
-        let [lost, twice, corrupted] = [seen.lost(), seen.twice(), seen.corrupted()];
+        let lost = seen.lost();
+        let twice = seen.twice();
+        let corrupted = seen.corrupted();
         if self.shape.loss_ppm == 0 && lost > 0 {
             return Some(format!("the switch lost {lost} packets on a link without packet loss"));
         }
@@ -340,7 +346,8 @@ mod tests {
             arrival_span: span,
             ..LinkObservations::default()
         };
-        let (fast, slow) = (Duration::from_millis(9), Duration::from_millis(10));
+        let fast = Duration::from_millis(9);
+        let slow = Duration::from_millis(10);
         assert!(effects.unexpected_effect(&at(fast), Some(fast)).is_some());
         assert_eq!(effects.unexpected_effect(&at(slow), Some(slow)), None);
     }

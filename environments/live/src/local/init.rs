@@ -214,7 +214,8 @@ impl Init {
         for pipe in fds.iter().filter(is_pipe) {
             let _ = fchown(pipe, Some(geteuid()), None);
         }
-        let (host, process) = (spawn.host, spawn.process.clone());
+        let host = spawn.host;
+        let process = spawn.process.clone();
         let hosts = &self.cluster.as_ref().ok_or("the cluster is not set up")?.hosts;
         let netns = &hosts
             .get(&host)

@@ -40,7 +40,8 @@ pub(super) fn isolate_init(
 }
 
 fn change_user(hosts: &Path) -> Result<()> {
-    let (uid, gid) = (Uid::from_raw(SANDBOX_USER), Gid::from_raw(SANDBOX_USER));
+    let uid = Uid::from_raw(SANDBOX_USER);
+    let gid = Gid::from_raw(SANDBOX_USER);
     for folder in hosts.read_dir()? {
         chown(&folder?.path(), Some(uid), Some(gid))?;
     }

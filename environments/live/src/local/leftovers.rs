@@ -60,7 +60,8 @@ fn leftover(pid: i32, space: u64) -> Option<Leftover> {
 
 /// Returns whether a process runs this program or an earlier build of this program.
 fn runs_our_program(pid: i32, argv0: &[u8]) -> bool {
-    let (own, other) = (Path::new("/proc/self/exe"), format!("/proc/{pid}/exe"));
+    let own = Path::new("/proc/self/exe");
+    let other = format!("/proc/{pid}/exe");
     let Ok(path) = fs::read_link(own) else { return false };
     match (fs::metadata(own), fs::metadata(&other), fs::read_link(&other)) {
         (Ok(a), Ok(b), _) if (a.dev(), a.ino()) == (b.dev(), b.ino()) => true,

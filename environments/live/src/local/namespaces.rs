@@ -17,7 +17,8 @@ use std::os::fd::OwnedFd;
 /// Moves the calling process into new namespaces. The process must have only one thread. The next child of the process
 /// becomes the init process of the new pid namespace.
 pub(super) fn enter() -> Result<(), String> {
-    let (uid, gid) = (geteuid(), getegid());
+    let uid = geteuid();
+    let gid = getegid();
     let mapper = if uid.is_root() { Mapper::fork() } else { None };
     let all = CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
     unshare(all).map_err(|e| explain("unshare(user, net, mount, pid namespaces)", e))?;

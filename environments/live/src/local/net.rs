@@ -50,7 +50,8 @@ pub(super) type Network = (BTreeMap<Name, Host>, Vec<(Port, OwnedFd)>);
 pub(super) fn build(names: &[Name]) -> Result<Network, String> {
     assert!(names.len() <= MAX_HOSTS, "the number of hosts is limited");
     let mut near = Netlink::open().map_err(|e| format!("failed to open a netlink socket: {e}"))?;
-    let (mut hosts, mut ports) = (BTreeMap::new(), Vec::new());
+    let mut hosts = BTreeMap::new();
+    let mut ports = Vec::new();
     for (n, name) in names.iter().enumerate() {
         let (host, port) = build_one(&mut near, names.len(), n, *name)
             .map_err(|(what, error)| explain(&format!("failed to create the network of host {name}: {what}"), error))?;
@@ -94,7 +95,8 @@ fn build_one(near: &mut Netlink, count: usize, n: usize, name: Name) -> Result<(
     probe.set_nonblocking(true).map_err(at("prepare the probe socket"))?;
     switch::disable_offloads(&ifname).map_err(at("disable offloads"))?;
     let end = switch::open_port(&ifname).map_err(at("open the switch port"))?;
-    let (ip, mac) = (address(n), mac(n));
+    let ip = address(n);
+    let mac = mac(n);
     Ok((
         Host {
             netns,

@@ -132,7 +132,8 @@ impl Prober<'_> {
         let mut bytes = [0; MAX_PROBE_PAYLOAD_BYTES];
         bytes[..8].copy_from_slice(MAGIC);
         bytes[8..16].copy_from_slice(&serial.to_le_bytes());
-        let (src, dst) = (&self.hosts[&check.link.src], &self.hosts[&check.link.dst]);
+        let src = &self.hosts[&check.link.src];
+        let dst = &self.hosts[&check.link.dst];
         let now = Instant::now();
         flying.insert(serial, (at, now));
         check.began.get_or_insert(now);

@@ -105,7 +105,8 @@ fn try_namespaces() -> Result<(), Errno> {
     match unsafe { fork() }? {
         // SAFETY: the arguments are valid, and the mount call changes only the child's own namespace.
         ForkResult::Child => unsafe {
-            let (none, private) = (std::ptr::null(), libc::MS_REC | libc::MS_PRIVATE);
+            let none = std::ptr::null();
+            let private = libc::MS_REC | libc::MS_PRIVATE;
             let works =
                 libc::unshare(namespaces) == 0 && libc::mount(none, c"/".as_ptr(), none, private, none.cast()) == 0;
             libc::_exit(if works { 0 } else { Errno::last_raw() })

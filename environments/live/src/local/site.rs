@@ -309,7 +309,8 @@ impl HostBackend for LocalCluster {
             } => SandboxCommand::Host(hosts, HostCommand::impair(fault, &impairment, &self.site)),
             Action::Repair { hosts, fault, .. } => SandboxCommand::Host(hosts, HostCommand::Repair(fault)),
             Action::Fence { host } => {
-                let (hosts, unsynced) = (vec![host], Default::default());
+                let hosts = vec![host];
+                let unsynced = Default::default();
                 return self.execute_action(&Action::Kill { hosts, unsynced });
             }
             Action::Block { links } => SandboxCommand::Block(links.to_vec()),
@@ -379,7 +380,8 @@ fn host_names(run_dir: &Path, places: &BTreeMap<Name, HostLocation>) -> Result<V
         let Ok(target) = Path::new(path).canonicalize() else {
             continue;
         };
-        let (source, original) = (run_dir.join("hosts").join(copy), std::fs::read_to_string(&target));
+        let source = run_dir.join("hosts").join(copy);
+        let original = std::fs::read_to_string(&target);
         let written = std::fs::write(&source, own + &original.unwrap_or_default());
         written.with_context(|| format!("failed to write {}", source.display()))?;
         mounts.push(Mount {

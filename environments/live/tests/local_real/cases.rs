@@ -441,7 +441,8 @@ fn sabotage_is_noticed() {
 fn a_shape_that_does_nothing_is_noticed() {
     let mut rig = Rig::new(Some(FaultBypass(FaultKind::Packet)));
     let clean = TrafficShape::default();
-    let (ppm, delay) = (100_000, Nanos::millis(50));
+    let ppm = 100_000;
+    let delay = Nanos::millis(50);
     for (shape, want) in [
         (TrafficShape { delay, ..clean }, "the delay must be at least"),
         (TrafficShape { loss_ppm: ppm, ..clean }, "none was lost"),

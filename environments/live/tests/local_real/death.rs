@@ -74,7 +74,8 @@ fn kill_control(wait: impl FnOnce(&mut std::process::ChildStdout)) {
     // The path of the program is unique, so it identifies the processes of this test.
     let program = format!("{path}/under-test");
     fs::copy(own_program(), &program).unwrap();
-    let (before, mounts) = (spaces(), fs::read_to_string("/proc/self/mounts").unwrap());
+    let before = spaces();
+    let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
     let mut command = Command::new(&program);
     let mut control = command.args(["control", &path]).stdout(Stdio::piped()).spawn().unwrap();
     wait(control.stdout.as_mut().unwrap());

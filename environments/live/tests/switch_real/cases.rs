@@ -142,7 +142,8 @@ fn numbered(net: &Net, n: u32) -> Vec<u32> {
 
 #[track_caller]
 fn check_share(count: u64, n: u32, p: f64) {
-    let (mean, deviation) = (f64::from(n) * p, (f64::from(n) * p * (1.0 - p)).sqrt());
+    let mean = f64::from(n) * p;
+    let deviation = (f64::from(n) * p * (1.0 - p)).sqrt();
     let off = (count as f64 - mean).abs();
     assert!(off <= 4.0 * deviation, "{count} of {n}, {mean} expected");
 }

@@ -167,7 +167,8 @@ fn main() -> ExitCode {
 
 /// Enters a user namespace in which this process is root.
 fn enter() -> Result<(), String> {
-    let (uid, gid) = (nix::unistd::geteuid(), nix::unistd::getegid());
+    let uid = nix::unistd::geteuid();
+    let gid = nix::unistd::getegid();
     unshare(CloneFlags::CLONE_NEWUSER).map_err(|e| namespaces::explain("unshare", e))?;
     let write = |file: &str, text: String| {
         fs::write(format!("/proc/self/{file}"), text).map_err(|e| namespaces::explain(file, e))

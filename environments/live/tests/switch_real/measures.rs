@@ -120,7 +120,8 @@ fn delay(net: &mut Net) {
     };
     net.shape(&[link(1, 2), link(2, 1)], shape);
     let rtts = round_trips(net, 10);
-    let (median, most) = (rtts[5], rtts[9]);
+    let median = rtts[5];
+    let most = rtts[9];
     println!("   50 ms in each direction: RTT median {median:?}, most {most:?}");
     assert!(median < Duration::from_millis(150));
 }

@@ -23,7 +23,9 @@ pub fn main(args: &[String]) -> ExitCode {
     let (own, all) = ips.split_first().expect("the first argument is the own address");
     let socket = Arc::new(UdpSocket::bind((*own, PORT)).expect("the port is free in the host's network namespace"));
     let received = Received::default();
-    let (ear, mouth, count) = (socket.clone(), socket, received.clone());
+    let ear = socket.clone();
+    let mouth = socket;
+    let count = received.clone();
     std::thread::spawn(move || {
         let mut bytes = [0; 8];
         while let Ok((_, from)) = ear.recv_from(&mut bytes) {

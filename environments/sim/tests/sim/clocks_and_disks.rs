@@ -191,10 +191,10 @@ fn a_kill_loses_records_that_wait_for_room() {
     world.act(disk(FULL)).unwrap();
     world.submit("n1", Op::Set { value: 7 });
     world.run(Nanos::millis(10));
-    let (hosts, unsynced) = (one("n1"), UnsyncedWrites::Lost);
+    let hosts = one("n1");
     let cut = Action::Kill {
         hosts: hosts.clone(),
-        unsynced,
+        unsynced: UnsyncedWrites::Lost,
     };
     assert_eq!(
         saw(world.act(cut)),

@@ -221,7 +221,8 @@ fn run_with_faults(seed: u64) -> Cluster {
             Some(&leader) if round % 2 == 0 => leader,
             _ => Name::from_prefix_and_number("n", 1 + (seed + round) as usize % 5),
         };
-        let (hosts, links) = (vec![victim], around(victim, 5));
+        let hosts = vec![victim];
+        let links = around(victim, 5);
         let (fault, heal) = match (seed + round) % 3 {
             0 => (
                 Action::Kill {

@@ -8,7 +8,9 @@ use splitbrain_sim::SimConfig;
 /// If a packet fault has no effect, the simulator must report that the injection failed.
 #[test]
 fn shapes_are_verified_by_their_effects() {
-    let (ppm, delay, clean) = (100_000, Nanos::millis(50), TrafficShape::default());
+    let ppm = 100_000;
+    let delay = Nanos::millis(50);
+    let clean = TrafficShape::default();
     for (shape, shown, want) in [
         (
             TrafficShape { delay, ..clean },

@@ -92,7 +92,8 @@ fn arrange(arg: Arg, also_common: &[&str]) -> Arg {
 /// Replaces the list of commands in the help by groups. Clap itself has only one heading for all commands.
 pub(super) fn with_grouped_commands(program: Command) -> Command {
     const MAX_NAME: usize = "completions".len();
-    let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
+    let header = program.get_styles().get_header();
+    let literal = program.get_styles().get_literal();
     let indent = format!("\n{}", " ".repeat(MAX_NAME + 4));
     let width = terminal_width().min(super::HELP_WIDTH) - (MAX_NAME + 4);
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_string();

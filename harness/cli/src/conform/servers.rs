@@ -64,10 +64,8 @@ impl Servers {
         })?;
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let locations = hosts.iter().zip(1..).map(|(host, number)| {
-            let (ip, dir) = (
-                Ipv4Addr::new(127, high | 0x80, low, number),
-                folder.path().join(host.name.as_str()),
-            );
+            let ip = Ipv4Addr::new(127, high | 0x80, low, number);
+            let dir = folder.path().join(host.name.as_str());
             (host.name, HostLocation { ip: ip.into(), dir })
         });
         let site = ClusterLayout {

@@ -203,7 +203,8 @@ impl Session {
                 None => "no leadership".to_string(),
                 Some(Leadership { epoch, token, reign }) => {
                     let number = |n: Option<u64>| n.map_or("none".to_string(), |n| n.to_string());
-                    let (epoch, token) = (number(epoch.map(|e| e.0)), number(token.map(|t| t.0)));
+                    let epoch = number(epoch.map(|e| e.0));
+                    let token = number(token.map(|t| t.0));
                     format!("reign {reign} with epoch {epoch} and token {token}")
                 }
             };

@@ -125,7 +125,8 @@ impl Readings {
             return self.chosen.add_event(event);
         }
         if names_a_key || self.chosen.add_event(event).is_err() {
-            (self.chosen, self.keys) = (per_key, Keys::FromPairs);
+            self.chosen = per_key;
+            self.keys = Keys::FromPairs;
         } else {
             self.per_key = Some(per_key);
         }

@@ -79,7 +79,8 @@ impl Answers {
     }
 
     pub fn save(&self, store: &Path, draft: &Plan) -> std::io::Result<()> {
-        let (secrets, mut stored) = (Secrets::from_plan(draft), self.clone());
+        let secrets = Secrets::from_plan(draft);
+        let mut stored = self.clone();
         let has_secrets = masked_plan(draft) != *draft;
         let hide = |line: &str| match (has_secrets && line.contains("env = {")) || secrets.mask(line) != line {
             true if !line.starts_with('#') => format!("{}{HIDDEN}\n", secrets.mask(key(line))),
@@ -92,7 +93,8 @@ impl Answers {
     }
 
     pub fn load(store: &Path) -> Result<Answers, Failure> {
-        let (path, remedy) = (store.join(FILE), "run `splitbrain init` without --pick first");
+        let path = store.join(FILE);
+        let remedy = "run `splitbrain init` without --pick first";
         let unusable =
             |why: String| Failure::usage_error(format!("no choices in {} ({why}): {remedy}", path.display()));
         let bytes = std::fs::read(&path).map_err(|error| unusable(error.to_string()))?;
@@ -119,7 +121,8 @@ impl Answers {
                 last => format!("there is no choice {choice}: give --pick a number from 1 to {last}"),
             }));
         };
-        let (value, last) = (value.unwrap_or(own.value), own.values.len());
+        let value = value.unwrap_or(own.value);
+        let last = own.values.len();
         let found = self.all.iter().find(|it| it.pick == Some(Pick { choice, value }));
         let remedy = format!("give --value a number from 0 to {last}");
         found.ok_or_else(|| Failure::usage_error(format!("choice {choice} has no value {value}: {remedy}")))

@@ -40,10 +40,12 @@ fn timeline(lanes: &Lanes) -> String {
 
 /// Returns the numbered list. The dialogue asks for the values later.
 pub(super) fn list(question: &Question, with_values: bool) -> String {
-    let (service, seconds) = (one_line(&question.service), question.seconds);
+    let service = one_line(&question.service);
+    let seconds = question.seconds;
     let mut text = format!("\n{service}: what the replicas did in {seconds} s (# active, x fault)\n\n");
     for choice in &question.choices {
-        let (lanes, behaviour) = (timeline(&choice.timeline), one_line(&choice.behaviour));
+        let lanes = timeline(&choice.timeline);
+        let behaviour = one_line(&choice.behaviour);
         text += &format!("{}\n   {lanes}\n   {behaviour}\n", title(choice));
         for value in choice.values.iter().filter(|_| with_values) {
             let mark = if value.number == choice.value {
@@ -62,7 +64,8 @@ pub(super) fn list(question: &Question, with_values: bool) -> String {
 
 /// Returns the position of the selected item, or `None` after the escape key.
 fn select(prompt: &str, items: impl Iterator<Item = String>, proposed: usize) -> io::Result<Option<usize>> {
-    let (terminal, width) = (Term::stderr(), terminal_width().max(20) - 4);
+    let terminal = Term::stderr();
+    let width = terminal_width().max(20) - 4;
     let items = Vec::from_iter(items.map(|item| truncate_str(&item, width, "...").into_owned()));
     terminal.write_line(&format!("{prompt} (arrows, Enter)"))?;
     let selected = Select::new().items(&items).default(proposed).interact_on_opt(&terminal);

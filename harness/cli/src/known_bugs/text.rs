@@ -94,7 +94,8 @@ fn notes(subject: &str, run: Option<&PathBuf>, failure: Option<&String>) -> Stri
 }
 
 pub fn format_reproductions(entries: &[&Entry], results: &[Reproduction]) -> String {
-    let (mut rows, mut lines) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut lines = String::new();
     for (entry, result) in entries.iter().zip(results) {
         let mut first = [entry.name.clone(), result_name(result.result).to_string()];
         for (version, runs) in std::iter::once(&entry.affected)

@@ -228,7 +228,8 @@ fn command_section(name: &str, command: &Command, described: &mut BTreeMap<Vec<S
         "## {name}\n\n{}\n\n```text\n{usage}\n```\n\n",
         escape(&about.map(ToString::to_string).unwrap_or_default())
     );
-    let (mut own, mut shared) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut own = Vec::new();
+    let mut shared = BTreeMap::<_, Vec<_>>::new();
     let is_listed = |arg: &&Arg| !arg.is_hide_set() && !arg.is_global_set() && arg.get_id() != "help";
     for arg in command.get_arguments().filter(is_listed) {
         let row = argument_row(arg);

@@ -45,7 +45,8 @@ impl MatrixProgress {
                 runs,
                 pending,
             } => {
-                (self.all, self.done) = (runs, runs - pending);
+                self.all = runs;
+                self.done = runs - pending;
                 self.print_line(&format!(
                     "{name} of {runs} runs ({pending} not finished yet), seed {seed}: {dir}",
                     name = shard.map_or("matrix".to_string(), |shard| format!("shard {shard}")),

@@ -116,7 +116,8 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
                 0 => String::new(),
                 n => format!(", continuing a corpus of {n} schedules"),
             };
-            let (environment, seed) = (plan.environment, plan.seed.unwrap_or(0));
+            let environment = plan.environment;
+            let seed = plan.seed.unwrap_or(0);
             line.print_permanent_line(&format!(
                 "{system} in {environment}, seed {seed}, concurrent runs: {jobs}{continued}"
             ));
@@ -184,7 +185,8 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
             *is_scoring = left.is_some();
             let Some(left) = left else { return };
             line.update_every(SCORECARD_INTERVAL, || {
-                let (seconds, left) = (elapsed.as_secs(), scorecard::rough_time(left));
+                let seconds = elapsed.as_secs();
+                let left = scorecard::rough_time(left);
                 format!(
                     "{seconds} s: {done} of {rows} rows, about {left} left{}",
                     awaited(active, unconfirmed)
@@ -196,7 +198,9 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
                 0 => String::new(),
                 states => format!(", {states} states"),
             };
-            let (seconds, runs, findings) = (elapsed.as_secs(), search.summary.runs, search.summary.findings.len());
+            let seconds = elapsed.as_secs();
+            let runs = search.summary.runs;
+            let findings = search.summary.findings.len();
             format!("{seconds} s: {runs} runs{states}, kinds of anomaly: {findings}")
         }),
         Progress::Restoring { why, .. } => {

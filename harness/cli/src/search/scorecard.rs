@@ -39,7 +39,9 @@ pub fn run_command(words: impl Iterator<Item = String>) -> String {
         Some((flag.get_long().filter(|name| *name != "scenarios")?, takes_next_word))
     });
     let dropped = BTreeMap::from_iter(own.chain(REPLACED));
-    let (mut words, mut kept, mut has_command) = (words.peekable(), vec!["splitbrain run".to_string()], false);
+    let mut words = words.peekable();
+    let mut kept = vec!["splitbrain run".to_string()];
+    let mut has_command = false;
     while let Some(word) = words.next() {
         let flag = word.strip_prefix("--").and_then(|flag| flag.split('=').next());
         if let Some(takes_value) = flag.and_then(|flag| dropped.get(flag)) {
@@ -322,7 +324,8 @@ fn format_undecided(card: &Scorecard, failure: Option<&str>, is_verbose: bool) -
                 .push(row);
         }
     }
-    let (max, mut text) = (if lists_all { usize::MAX } else { 3 }, String::new());
+    let max = if lists_all { usize::MAX } else { 3 };
+    let mut text = String::new();
     for ((result, why), rows) in reasons.iter().take(max) {
         let why = if failure == Some(why) {
             "see the error below"

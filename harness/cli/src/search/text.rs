@@ -220,7 +220,8 @@ fn format_finding(outcome: &SearchOutcome, finding: &StoredFinding, style: &Styl
         (Some(minimal), _) if lists_faults => head + &format_schedule(minimal, style.is_verbose),
         (Some(minimal), _) => format!("{head}{}\n{}", minimal.title, replay_line(minimal)),
         (None, Some(run)) => {
-            let (report, run) = (run.join("report.html"), shell_quote(&run.display().to_string()));
+            let report = run.join("report.html");
+            let run = shell_quote(&run.display().to_string());
             let command = format!("splitbrain shrink {run} --checker {}", kind.checker);
             format!("{head}{title}\nreport: {}\nshrink: {command}\n", report.display())
         }
@@ -273,7 +274,8 @@ fn conclusion(outcome: &SearchOutcome, unconfirmed: &[Unconfirmed], title: &str)
     }
     if let Some(bound) = outcome.failure_rate_below {
         let digits = (-bound.log10()).floor().max(1.0) as usize;
-        let (runs, percent) = (outcome.judged_runs(), bound * 100.0);
+        let runs = outcome.judged_runs();
+        let percent = bound * 100.0;
         let noun = if runs == 1 { "run" } else { "runs" };
         text += &format!("\n{runs} clean {noun}: failure rate below {percent:.digits$} % (95 % confidence)");
     }
@@ -282,7 +284,9 @@ fn conclusion(outcome: &SearchOutcome, unconfirmed: &[Unconfirmed], title: &str)
 
 /// Formats a minimal schedule. `with_rates` adds how often the anomaly occurs without each fault.
 pub fn format_schedule(schedule: &ShrunkSchedule, with_rates: bool) -> String {
-    let (title, faults, before) = (&schedule.title, schedule.faults.len(), schedule.faults_before);
+    let title = &schedule.title;
+    let faults = schedule.faults.len();
+    let before = schedule.faults_before;
     let mut text = format!(
         "{title}\nminimal schedule: {faults} of {before} faults, time limit {}",
         schedule.time_limit
@@ -296,7 +300,8 @@ pub fn format_schedule(schedule: &ShrunkSchedule, with_rates: bool) -> String {
         let without = fault.without.map_or("not measured".to_string(), count);
         // In the simulator, both columns include the run with the stored seed.
         let stored = u32::from(schedule.exact);
-        let (hits, runs) = (schedule.rate.hits + stored, schedule.rate.runs + stored);
+        let hits = schedule.rate.hits + stored;
+        let runs = schedule.rate.runs + stored;
         vec![
             fault.description.clone(),
             count(ReproductionRate { hits, runs }),

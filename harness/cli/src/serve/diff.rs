@@ -15,7 +15,8 @@ const MAX_CHARACTERS: usize = 200;
 /// # Errors
 /// Returns an error if `a` or `b` is not the folder of a finished run.
 pub fn diff_runs(a: &Path, b: &Path) -> Result<Vec<[String; 3]>, String> {
-    let (mut rows, mut positions) = (Vec::new(), BTreeMap::new());
+    let mut rows = Vec::new();
+    let mut positions = BTreeMap::new();
     for (column, run) in [(1, a), (2, b)] {
         for (name, value) in properties(run)? {
             let known = *positions.entry(name.clone()).or_insert_with(|| {

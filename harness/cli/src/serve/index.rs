@@ -116,12 +116,14 @@ impl RunSummary {
     }
 
     fn add_header(&mut self, header: &Header) {
-        let (plan, shorten) = (&header.plan, |text: &String| truncate_text(text, MAX_CHARACTERS));
+        let plan = &header.plan;
+        let shorten = |text: &String| truncate_text(text, MAX_CHARACTERS);
         let versions = header
             .versions
             .iter()
             .map(|(name, version)| format!("{name} {version}"));
-        (self.system, self.mutant) = (shorten(&plan.system), plan.mutant.as_ref().map(shorten));
+        self.system = shorten(&plan.system);
+        self.mutant = plan.mutant.as_ref().map(shorten);
         let programs = std::iter::once(&plan.deploy.candidate).chain(&plan.deploy.server);
         self.name = match programs
             .map(|program| &program.command)
@@ -130,7 +132,8 @@ impl RunSummary {
             Some(command) if plan.name == plan.system => shorten(&format!("{} ({command})", plan.title())),
             _ => shorten(&plan.name),
         };
-        (self.environment, self.seed) = (plan.environment.to_string(), Some(header.seed));
+        self.environment = plan.environment.to_string();
+        self.seed = Some(header.seed);
         self.versions = shorten(&Vec::from_iter(versions).join(", "));
         self.faults = plan.fault_kinds().into_iter().map(|kind| kind.name()).collect();
     }
@@ -259,8 +262,10 @@ pub struct RunIndex {
 impl RunIndex {
     /// Creates an empty index.
     pub fn new(store: &Path) -> RunIndex {
-        let (store, ended) = (store.to_path_buf(), BTreeMap::new());
-        RunIndex { store, ended }
+        RunIndex {
+            store: store.to_path_buf(),
+            ended: BTreeMap::new(),
+        }
     }
 
     /// Returns all runs, with the newest one first. The list is empty if the store does not exist.
@@ -268,7 +273,8 @@ impl RunIndex {
     /// # Errors
     /// Returns an error if the store cannot be listed.
     pub fn runs(&mut self) -> Result<Vec<Arc<RunSummary>>, String> {
-        let (folders, mut runs) = (run_store::run_folders(&self.store)?, Vec::new());
+        let folders = run_store::run_folders(&self.store)?;
+        let mut runs = Vec::new();
         let mut known = std::mem::take(&mut self.ended);
         for folder in folders {
             let run = known.remove(folder.as_os_str());

@@ -140,7 +140,8 @@ fn outcomes(runs: &[&RunSummary]) -> Markup {
 
 /// Creates the list of runs. Active runs come first, then invalid runs. The runs of a matrix share one row.
 pub(crate) fn runs(selected: &Selected) -> Markup {
-    let (mut rows, mut matrices) = (Vec::<Vec<&RunSummary>>::new(), BTreeMap::new());
+    let mut rows = Vec::<Vec<&RunSummary>>::new();
+    let mut matrices = BTreeMap::new();
     for run in &selected.runs {
         let at = match run.matrix.as_ref().filter(|_| selected.matrix.is_empty()) {
             Some(matrix) => *matrices.entry(matrix).or_insert(rows.len()),
@@ -150,7 +151,8 @@ pub(crate) fn runs(selected: &Selected) -> Markup {
         rows[at].push(run);
     }
     rows.sort_by_cached_key(|runs| ["running", "invalid"].map(|first| runs.iter().all(|run| run.outcome() != first)));
-    let (page, query) = (selected.page, query(selected.filter));
+    let page = selected.page;
+    let query = query(selected.filter);
     let link = |page: usize, text| {
         html! { a.button href=(format!("/?{query}&matrix={}&page={page}", encode(selected.matrix))) { (text) } }
     };

@@ -21,7 +21,8 @@ impl Search {
     }
 
     pub(crate) fn subject(&self) -> String {
-        let (name, system) = (&self.outcome.name, &self.outcome.system);
+        let name = &self.outcome.name;
+        let system = &self.outcome.system;
         let is_titled = system == splitbrain_core::deploy::SYSTEM_NAME && !self.title.is_empty();
         truncate_text(
             &label(if is_titled { &self.title } else { name }, system, self.system_label()),

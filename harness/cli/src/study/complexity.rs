@@ -35,7 +35,8 @@ pub(super) fn run(args: &MessageComplexityArgs, store: &Path) -> Result<ExitCode
     let dir = RunDir::create(store, "study-complexity").map_err(Failure::usage_error)?;
     // The allowed error of an average is 5 % for 100 seeds.
     let tolerance = 0.5 / f64::from(args.seeds).sqrt();
-    let (mut all, mut mismatches) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut mismatches = 0;
     for (&(kind, condition), number) in conditions.iter().zip(1..) {
         print(&format!(
             "[{number}/{}] {}: {}\n",
@@ -54,10 +55,8 @@ pub(super) fn run(args: &MessageComplexityArgs, store: &Path) -> Result<ExitCode
             let total = plans
                 .map(|plan| count_messages(kind, plan, &dir))
                 .sum::<Result<u64, _>>()?;
-            let (messages, expected) = (
-                total as f64 / f64::from(seeds),
-                condition.closed_form.1(f64::from(size)),
-            );
+            let messages = total as f64 / f64::from(seeds);
+            let expected = condition.closed_form.1(f64::from(size));
             mismatches += usize::from((messages - expected).abs() > tolerance * expected);
             counts.push(MessageCount {
                 environment,
@@ -155,7 +154,8 @@ fn plan(kind: ProtocolKind, condition: &StartCondition, environment: Environment
 
 /// Runs one election, and returns the number of messages. The folder with the logs is kept only after an error.
 fn count_messages(kind: ProtocolKind, plan: Plan, study: &RunDir) -> Result<u64, Failure> {
-    let (system, uploads) = (&BuiltinProtocolSystem(kind), &Uploads::default());
+    let system = &BuiltinProtocolSystem(kind);
+    let uploads = &Uploads::default();
     let header = &splitbrain_experiment::create_history_header(&plan, plan.seed.unwrap_or_default(), system);
     let dir = &RunDir::create(&study.path, "logs").map_err(Failure::harness_error)?;
     let input = RunStartInput {

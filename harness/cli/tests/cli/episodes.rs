@@ -41,11 +41,13 @@ fn an_episode_waits_for_the_recovery_and_the_last_one_ends_the_faults() {
         words(&outline),
         "elected, episode 1, kill, healed, elected, episode 2, pause, elected, healed, end"
     );
-    let (begun, paused) = (outline[5].1, outline[6].1);
+    let begun = outline[5].1;
+    let paused = outline[6].1;
     assert!((Nanos::millis(100)..Nanos::millis(200)).contains(&(paused - begun)));
     assert!(outline[9].1 < Nanos::secs(10), "{outline:?}");
 
-    let (first, schedule) = (bench.history("raft"), bench.latest("raft").join("schedule.toml"));
+    let first = bench.history("raft");
+    let schedule = bench.latest("raft").join("schedule.toml");
     bench.run(&format!("run {}", schedule.display())).exits(0);
     assert!(first.events == bench.history("raft").events, "the replay differs");
 }

@@ -324,7 +324,8 @@ fn log_messages_are_not_operations() {
 fn keys_that_need_a_search_are_decided_in_a_later_pass() {
     // No linear algorithm finds the string that was never appended.
     for (result, code) in [("a", 0), ("ab", 1)] {
-        let (bench, mut text) = (Bench::new(), String::new());
+        let bench = Bench::new();
+        let mut text = String::new();
         for key in 0..600 {
             for (f, value) in [("append", "a"), ("get", if key == 599 { result } else { "a" })] {
                 for kind in ["invoke", "ok"] {

@@ -41,7 +41,8 @@ impl Checker for OneElection {
 
 #[test]
 fn a_run_has_the_events_of_the_command_and_reports_each() {
-    let (bench, reported) = (Bench::new(), Arc::new(AtomicUsize::new(0)));
+    let bench = Bench::new();
+    let reported = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&reported);
     let harness = Harness::new(bench.dir.path().join("own")).with_progress(move |progress| {
         counter.fetch_add(usize::from(matches!(progress, Progress::Event(_))), Ordering::Relaxed);

@@ -16,7 +16,8 @@ fn links(page: &str) -> Vec<String> {
 
 /// Returns the anchors that GitHub gives to the headings of a page.
 fn anchors(page: &str) -> BTreeSet<String> {
-    let (mut anchors, mut title) = (BTreeSet::new(), String::new());
+    let mut anchors = BTreeSet::new();
+    let mut title = String::new();
     for event in Parser::new_ext(page, Options::ENABLE_TABLES) {
         match event {
             Event::Start(Tag::Heading { .. }) => title.clear(),
@@ -24,7 +25,8 @@ fn anchors(page: &str) -> BTreeSet<String> {
             Event::End(TagEnd::Heading(_)) => {
                 let mut base = title.to_lowercase().replace(' ', "-");
                 base.retain(|c| c.is_alphanumeric() || "-_".contains(c));
-                let (mut anchor, mut repetition) = (base.clone(), 0);
+                let mut anchor = base.clone();
+                let mut repetition = 0;
                 while !anchors.insert(anchor) {
                     repetition += 1;
                     anchor = format!("{base}-{repetition}");
@@ -83,7 +85,8 @@ fn the_readme_links_to_the_index_and_the_index_to_each_page() {
     const INDEX: &str = "docs/README.md";
     let links_of = |page| links(&std::fs::read_to_string(root().join(page)).unwrap());
     assert!(links_of("README.md").iter().any(|link| link == INDEX));
-    let (docs, links) = (root().join("docs"), links_of(INDEX));
+    let docs = root().join("docs");
+    let links = links_of(INDEX);
     let mut pages = manual::pages(&docs);
     pages.retain(|page| !page.ends_with(INDEX) && !links.iter().any(|link| docs.join(link) == *page));
     // A page of one line only keeps a released path.

@@ -81,7 +81,8 @@ fn the_words_leader_and_standby_select_hosts_when_the_fault_starts() {
             splitbrain_core::Body::Fault(step) if event.kind == splitbrain_core::Kind::Ok => Some(&step.action),
             _ => None,
         }));
-        let (leader, standbys) = (actions[0].hosts()[0], actions[1].hosts());
+        let leader = actions[0].hosts()[0];
+        let standbys = actions[1].hosts();
         assert!(standbys.len() == 2 && standbys.iter().all(|it| *it != leader && it.as_str().starts_with('c')));
         let [first, second] = [3, 4].map(|index| actions[index].cut_links().unwrap().to_vec()[0]);
         assert_eq!((first.src, second.dst.as_str()), (leader, "s1"));

@@ -77,10 +77,8 @@ fn summaries_are_appended() {
 
 #[test]
 fn a_dry_run_prints_the_faults_of_the_run() {
-    let (bench, flags) = (
-        Bench::new(),
-        "--env sim --faults partition,packet --targets one --seed 5",
-    );
+    let bench = Bench::new();
+    let flags = "--env sim --faults partition,packet --targets one --seed 5";
     let planned: Value =
         serde_json::from_str(&bench.run(&format!("run {flags} --dry-run --json")).exits(0).out).unwrap();
     assert!(!bench.store().exists());
@@ -163,7 +161,8 @@ fn the_flag_color_overrides_the_terminal() {
 
 #[test]
 fn the_examples_of_the_references_are_valid_and_all_stored_keys_are_documented() {
-    let (bench, page) = (Bench::new(), include_str!("../../reference/plan.md"));
+    let bench = Bench::new();
+    let page = include_str!("../../reference/plan.md");
     let example = page.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     fs::write(bench.dir.path().join("plan.toml"), example).unwrap();
     bench.run("run plan.toml --dry-run").exits(0);

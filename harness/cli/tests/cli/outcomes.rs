@@ -47,7 +47,8 @@ fn fail_on_selects_the_exit_code() {
 
 #[test]
 fn a_hazard_gets_one_line_unless_it_fails_the_run_or_details_are_wanted() {
-    let ([run, _], bench) = (commands(OUTCOMES[1].2), Bench::new());
+    let [run, _] = commands(OUTCOMES[1].2);
+    let bench = Bench::new();
     let out = bench.run(&format!("{run} --time-limit 2m")).exits(0).out;
     for part in ["◆ hazard of exclusion: ", "fault 1 isolate-one", " in epoch 1\n"] {
         assert_eq!(out.matches(part).count(), 1, "{part}: {out}");
@@ -235,10 +236,8 @@ fn the_report_of_a_large_cluster_lists_all_faults() {
 #[test]
 fn the_debug_log_is_printed_on_request_and_kept_after_a_failure() {
     let bench = Bench::new();
-    let (line, step) = (
-        "run --env sim --faults kill --time-limit 10s --seed 1",
-        "fault 1, Invoke: kill",
-    );
+    let line = "run --env sim --faults kill --time-limit 10s --seed 1";
+    let step = "fault 1, Invoke: kill";
     let stored = || std::fs::read_to_string(bench.latest("raft").join("debug.log"));
     assert!(bench.run(&format!("{line} -vv")).exits(0).err.contains(step));
     assert!(stored().is_err());

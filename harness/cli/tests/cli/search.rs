@@ -215,10 +215,8 @@ fn impossible_entries_are_refused() {
 fn check_replay(run: &Path) {
     let bench = Bench::new();
     let outcome = bench.run(&format!("run {}/schedule.toml --name replay", run.display()));
-    let (original, replay) = (
-        read_history(run).unwrap_or_else(|e| panic!("{e}")),
-        bench.history("replay"),
-    );
+    let original = read_history(run).unwrap_or_else(|e| panic!("{e}"));
+    let replay = bench.history("replay");
     assert!(
         faults(&original) > 0 && replay.header.plan.faults.kinds.is_empty(),
         "{}",
@@ -286,13 +284,15 @@ fn search_finds_and_shrinks_a_bug() {
 
 #[test]
 fn search_folds_what_follows_and_shrinks_only_the_cause() {
-    let (bench, line) = (Bench::new(), "search --mutant resume-term --first --no-corpus --seed 1");
+    let bench = Bench::new();
+    let line = "search --mutant resume-term --first --no-corpus --seed 1";
     let outcome = json(&bench, line, 1);
     let of = |checker: &str| {
         let mut findings = outcome["findings"].as_array().unwrap().iter();
         findings.find(|finding| finding["checker"] == checker).expect(checker)
     };
-    let (cause, effect) = (of("reign-per-epoch"), of("token-per-reign"));
+    let cause = of("reign-per-epoch");
+    let effect = of("token-per-reign");
     assert!(cause["follows"].is_null() && effect["minimal"].is_null());
     assert_eq!(effect["follows"]["checker"], "reign-per-epoch");
     assert!(outcome["total_seconds"].as_f64() > outcome["seconds"].as_f64());
@@ -366,7 +366,8 @@ fn a_seed_gives_the_same_search_and_a_corpus_continues_it() {
         let outcome = json(bench, &format!("{search} {flags}"), 0);
         ["runs", "events", "coverage", "margins"].map(|key| outcome[key].clone())
     };
-    let (first, second) = (Bench::new(), Bench::new());
+    let first = Bench::new();
+    let second = Bench::new();
     let result = summary(&first, "--jobs 1");
     assert_eq!(result, summary(&second, "--jobs 3"));
     assert!(

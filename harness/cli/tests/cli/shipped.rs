@@ -64,10 +64,8 @@ fn export_writes_the_files_of_the_checkout() {
                 path.metadata().unwrap().permissions().mode() & 0o100,
             )
         };
-        let (exported, original) = (
-            bench.dir.path().join("out").join(exported),
-            Path::new(ROOT).join(original),
-        );
+        let exported = bench.dir.path().join("out").join(exported);
+        let original = Path::new(ROOT).join(original);
         assert!(read(exported.clone()) == read(original), "{}", exported.display());
     }
     let list = |flags: &str| bench.run(&format!("fetch --list {flags}")).exits(0).out;
@@ -147,7 +145,8 @@ fn each_crate_includes_only_its_own_files() {
     for package in metadata.packages {
         pending.push((package.manifest_path.with_file_name("src").into_std_path_buf(), 0));
     }
-    let (mut includes, mut outside) = (0, Vec::new());
+    let mut includes = 0;
+    let mut outside = Vec::new();
     while let Some((path, depth)) = pending.pop() {
         if path.is_dir() {
             pending.extend(path.read_dir().unwrap().map(|entry| (entry.unwrap().path(), depth + 1)));

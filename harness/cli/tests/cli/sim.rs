@@ -194,7 +194,8 @@ fn messages_are_drawn_only_for_a_run_that_can_be_repeated() {
             .exits(0);
         std::fs::read_to_string(bench.latest("raft").join("messages.html")).unwrap()
     };
-    let (failover, fault_free) = (page("1-3"), page("8-9"));
+    let failover = page("1-3");
+    let fault_free = page("8-9");
     for part in [
         "term 2 RequestVote",
         "term 2 VoteReply granted",

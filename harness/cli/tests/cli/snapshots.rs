@@ -69,7 +69,8 @@ fn fields(result: &Value) -> Vec<String> {
         fields.push(format!("possibly {}: {}", names.join(", "), text(doubt, "evidence")));
     }
     for figure in verdicts.iter().flat_map(|verdict| list(verdict, "figures")) {
-        let (name, value) = (text(figure, "name"), figure["value"].as_f64().unwrap());
+        let name = text(figure, "name");
+        let value = figure["value"].as_f64().unwrap();
         if !MINOR_FIGURES.iter().any(|part| name.contains(part)) {
             let rounded = (value * 10.0).round() / 10.0;
             fields.push(format!("{name} = {rounded}{}", text(figure, "unit")));
@@ -90,8 +91,14 @@ fn parse(file: &str) -> BTreeMap<&str, Entry<'_>> {
         if line.starts_with(' ') {
             entries.last_mut().unwrap().1.notes += &format!("{line}\n");
         } else if let Some((name, fields)) = line.split_once(SEPARATOR) {
-            let (fields, notes) = (fields.split(SEPARATOR).collect(), String::new());
-            entries.push((name, Entry { fields, notes }));
+            let fields = fields.split(SEPARATOR).collect();
+            entries.push((
+                name,
+                Entry {
+                    fields,
+                    notes: String::new(),
+                },
+            ));
         }
     }
     entries.into_iter().collect()
@@ -101,16 +108,20 @@ fn parse(file: &str) -> BTreeMap<&str, Entry<'_>> {
 fn each_history_has_its_accepted_result() {
     let path = format!("{FOLDER}/expected.txt");
     let accepted = fs::read_to_string(&path).unwrap();
-    let (mut entries, mut file, mut changes) = (parse(&accepted), String::new(), Vec::new());
+    let mut entries = parse(&accepted);
+    let mut file = String::new();
+    let mut changes = Vec::new();
     for (name, result) in RESULTS.iter() {
-        let (Entry { fields: old, notes }, new) = (entries.remove(&**name).unwrap_or_default(), fields(result));
+        let Entry { fields: old, notes } = entries.remove(&**name).unwrap_or_default();
+        let new = fields(result);
         let new = Vec::from_iter(new.iter().map(String::as_str));
         file += &format!("{name}{SEPARATOR}{}\n{notes}\n", new.join(SEPARATOR));
         let only_in = |own: &[&str], other: &[&str], sign: char| {
             String::from_iter((own.iter().filter(|it| !other.contains(it))).map(|it| format!("  {sign} {it}\n")))
         };
         if old != new {
-            let (removed, added) = (only_in(&old, &new, '-'), only_in(&new, &old, '+'));
+            let removed = only_in(&old, &new, '-');
+            let added = only_in(&new, &old, '+');
             changes.push(format!("{name}\n{removed}{added}{notes}"));
         }
     }

@@ -30,7 +30,8 @@ fn listed(bench: &Bench, filters: &str) -> Vec<String> {
 #[test]
 fn runs_are_filtered_and_compared() {
     let bench = Bench::new();
-    let (valid, invalid) = (stored(&bench, VALID, 1), stored(&bench, INVALID, 2));
+    let valid = stored(&bench, VALID, 1);
+    let invalid = stored(&bench, INVALID, 2);
     assert_eq!(listed(&bench, "--system raft"), [&*valid, &*invalid]);
     for filter in [
         "--outcome invalid",
@@ -156,7 +157,8 @@ fn runs_are_grouped_by_name_with_invalid_runs_first_and_matrices_folded() {
 fn the_server_sends_only_the_files_of_runs() {
     let bench = Bench::new();
     let id = stored(&bench, VALID, 1);
-    let (run, secret) = (bench.store().join(&id), bench.dir.path().join("secret"));
+    let run = bench.store().join(&id);
+    let secret = bench.dir.path().join("secret");
     for folder in [run.join("hosts"), bench.store().join("a/b")] {
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join("secret"), "TOPSECRET").unwrap();
@@ -250,14 +252,12 @@ fn prune_deletes_a_matrix_as_a_whole() {
         bench.run(&format!("matrix --systems raft --env sim --seeds 2 --seed 1 {flags}"));
         bench.latest("matrix")
     });
-    let (linked, cell) = (
-        Bench::new(),
-        fs::read_dir(matrices[0].join("cells"))
-            .unwrap()
-            .next()
-            .unwrap()
-            .unwrap(),
-    );
+    let linked = Bench::new();
+    let cell = fs::read_dir(matrices[0].join("cells"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap();
     fs::create_dir(linked.store()).unwrap();
     symlink(bench.store().join("matrix"), linked.store().join("matrix")).unwrap();
     linked.run("prune --keep 0 --all").exits(0);

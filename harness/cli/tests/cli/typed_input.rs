@@ -68,7 +68,8 @@ fn settings_of_random_faults_need_kinds() {
 #[test]
 fn a_tilde_is_the_home_directory() {
     let plan = b"[deploy.candidate]\ncommand = './mine'\nfiles = ['~/mine']\n[hosts]\nmounts = ['~/data']";
-    let (bench, home) = (bench_with(&[("plan.toml", plan)]), bench_with(&[("mine", b"")]));
+    let bench = bench_with(&[("plan.toml", plan)]);
+    let home = bench_with(&[("mine", b"")]);
     let run = |line: &str| Ran::of(bench.command(line).env("HOME", home.dir.path()).output().unwrap());
     std::fs::create_dir(home.dir.path().join("data")).unwrap();
     run("run plan.toml --dry-run").exits(0);
@@ -160,7 +161,8 @@ fn a_cell_that_could_not_start_runs_again() {
     let bench = bench_with(&[("plan.toml", b"nodes = 3")]);
     let line = "matrix --systems raft --env sim --faults kill --seed 1 --time-limit 10s -- plan.toml";
     bench.run(line).exits(0);
-    let (plan, matrix) = (bench.dir.path().join("plan.toml"), bench.latest("matrix"));
+    let plan = bench.dir.path().join("plan.toml");
+    let matrix = bench.latest("matrix");
     std::fs::remove_file(matrix.join("cells.jsonl")).unwrap();
     std::fs::remove_file(&plan).unwrap();
     bench.run("matrix --continue store/matrix/latest").exits(4);

@@ -46,7 +46,8 @@ pub fn check_failovers(system: &str, environment: &str, faults: &[&str], seconds
     }
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     let ran = run_on_the_leader(&bench, system).exits(0);
-    let (events, outcome) = (bench.history(system).events, bench.verdicts(system));
+    let events = bench.history(system).events;
+    let outcome = bench.verdicts(system);
     let figures = verdict(&outcome, "recovery")["figures"].as_array().unwrap();
     let figure = |name: String| figures.iter().find(|figure| figure["name"] == name)?["value"].as_f64();
     let mut compared = 0;
@@ -56,7 +57,8 @@ pub fn check_failovers(system: &str, environment: &str, faults: &[&str], seconds
         };
         let mut later = events[event.index as usize..].iter();
         let elected = later.find(|next| matches!(next.body, Body::Elected { .. })).unwrap();
-        let (kind, expected) = (step.kind.name(), (elected.time - event.time).as_secs_f64());
+        let kind = step.kind.name();
+        let expected = (elected.time - event.time).as_secs_f64();
         for suffix in ["p50", "max"] {
             let reported = figure(format!("failover ({kind}) {suffix}")).expect(&ran.err);
             assert!(

@@ -73,7 +73,8 @@ pub const CASES: [Case; 4] = [LATE_ACCEPTED, LATE_REFUSED, RETRY_ACCEPTED, RETRY
 impl Case {
     /// Runs the scenario. `programs` is the end of the plan.
     pub fn check(&self, bench: &Bench, programs: &str, flags: &str) {
-        let (pattern, programs) = (self.pattern, programs.replace("MODE", self.mode));
+        let pattern = self.pattern;
+        let programs = programs.replace("MODE", self.mode);
         let plan = format!("[deploy]\nfailure-timeout = '3s'\ncandidate.observe.writes = '{pattern}'\n{programs}");
         for (name, text) in [("server.pl", SERVER), ("client.pl", CLIENT), ("plan.toml", &plan)] {
             std::fs::write(bench.dir.path().join(name), text).unwrap();

@@ -15,7 +15,8 @@ pub fn root() -> PathBuf {
 pub fn pages(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
-        let (kind, path) = (entry.file_type().unwrap(), entry.path());
+        let kind = entry.file_type().unwrap();
+        let path = entry.path();
         if kind.is_dir() && ![".git", "target", "store"].iter().any(|name| path.ends_with(name)) {
             found.extend(pages(&path));
         } else if kind.is_file() && path.extension().is_some_and(|extension| extension == "md") {
@@ -36,7 +37,8 @@ pub fn tested_pages() -> Vec<PathBuf> {
 
 /// Returns the code blocks with this language.
 pub fn blocks(page: &str, language: &str) -> Vec<String> {
-    let (mut found, mut block) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut block = None;
     for event in Parser::new(page) {
         match event {
             Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(tag))) if *tag == *language => {

@@ -10,7 +10,8 @@ pub const HOSTILE: &str = "\rEVIL\x1b]52;c;eA==\x07\x1b[8m\u{9b}2J\u{202e}";
 
 /// Returns the master and the slave of a new pseudo-terminal.
 pub fn open() -> (File, File) {
-    let (mut master, mut slave) = (0, 0);
+    let mut master = 0;
+    let mut slave = 0;
     // SAFETY: openpty writes two new file descriptors, which nothing else owns.
     let (master, slave) = unsafe {
         assert_eq!(libc::openpty(&mut master, &mut slave, null_mut(), null(), null()), 0);

@@ -77,7 +77,8 @@ pub fn check(bench: &Bench) {
     let files = text_of(&bench.latest("candidate")) + &format!("{:?}", bench.history("candidate").events);
     assert!(!files.contains("planted-password") && !files.contains("planted-value"));
     let stored = BTreeSet::from_iter(files.lines().filter_map(|line| line.strip_prefix("stored ")));
-    let (writes, mut seen) = (writes(bench), BTreeSet::new());
+    let writes = writes(bench);
+    let mut seen = BTreeSet::new();
     for write in &writes {
         let job = write.job.as_deref().unwrap();
         let (process, number) = job.split_once('-').unwrap();

@@ -86,7 +86,8 @@ fn json_keys_and_exit_codes_remain(release: &Release) {
         "matrix SIM --systems raft --faults kill",
         "mutants lease-server/forget-lease --no-random",
     ];
-    let (bench, mut found) = (release.bench(), Vec::new());
+    let bench = release.bench();
+    let mut found = Vec::new();
     for line in lines.iter().chain(release.json_commands) {
         let flags = if line.starts_with("matrix") {
             &SIM.replace("--nodes 3", "")
@@ -129,7 +130,8 @@ fn a_scorecard_keeps_its_json_keys_and_its_baseline() {
     let line = "search --env local --nodes 3 --mutant stale-leader --name nightly --seed 1 --only-scorecard \
                 --scenario leader-is-isolated,lock-server-restarts --baseline store/nights/baseline.toml --json";
     let ran = run(&OF_110E19C7.bench(), line).exits(0);
-    let (scorecard, mut found) = (&json(&ran)["scorecard"], Vec::new());
+    let scorecard = &json(&ran)["scorecard"];
+    let mut found = Vec::new();
     key_paths("scorecard", scorecard, &mut found);
     let mut rows = scorecard["rows"].as_array().unwrap().iter();
     let row = rows.find(|row| row["scenario"] == "leader-is-isolated").unwrap();
@@ -141,7 +143,8 @@ fn a_scorecard_keeps_its_json_keys_and_its_baseline() {
 #[ignore = "nightly: runs a scorecard"]
 fn a_scorecard_at_speed_keeps_the_json_keys_of_4bf821e1() {
     let line = "search stale.toml --seed 1 --only-scorecard --scenario leader-is-isolated --store new --json";
-    let (ran, mut found) = (run(&OF_4BF821E1.bench(), line).exits(1), Vec::new());
+    let ran = run(&OF_4BF821E1.bench(), line).exits(1);
+    let mut found = Vec::new();
     key_paths("scorecard", &json(&ran)["scorecard"], &mut found);
     OF_4BF821E1.assert_kept("scorecard.txt", found);
 }
@@ -168,7 +171,8 @@ fn names_of_the_causes_remain(release: &Release) {
 }
 
 fn names_of_systems_options_and_mutants_remain(release: &Release) {
-    let (bench, mut found) = (Bench::new(), Vec::new());
+    let bench = Bench::new();
+    let mut found = Vec::new();
     for topic in ["systems", "workloads", "faults", "checkers", "models", "environments"] {
         names(topic, &json(&run(&bench, &format!("list {topic} --json"))), &mut found);
     }
@@ -201,7 +205,8 @@ fn plans_and_seeds_give_the_same_faults(release: &Release) {
     for seed in [1, 7, 4_294_967_295_u64] {
         lines.extend((release.drawn.iter()).map(|flags| format!("{flags} --seed {seed}").trim().to_string()));
     }
-    let (bench, mut found) = (release.bench(), Vec::new());
+    let bench = release.bench();
+    let mut found = Vec::new();
     // The release accepted a promise that no run of this plan can judge. The rest of the plan must still work.
     let unjudged = bench.dir.path().join("observe-url.toml");
     if unjudged.exists() && !release.is_being_recorded() {
@@ -235,7 +240,8 @@ fn plans_for_containers_and_pods_keep_their_keys() {
         .chain([bench.latest("compose").join("plan.toml")])
     {
         let text = std::fs::read_to_string(&file).unwrap();
-        let (mut written, mut read) = (Vec::new(), Vec::new());
+        let mut written = Vec::new();
+        let mut read = Vec::new();
         key_paths("", &toml::from_str(&text).unwrap(), &mut written);
         let plan: splitbrain_core::Plan = toml::from_str(&text).unwrap();
         key_paths("", &serde_json::to_value(plan).unwrap(), &mut read);
@@ -246,7 +252,8 @@ fn plans_for_containers_and_pods_keep_their_keys() {
 
 /// A targeted schedule also depends on the promises and timeouts of the system.
 fn targeted_seeds_give_the_same_faults(release: &Release) {
-    let (bench, mut found) = (release.bench(), Vec::new());
+    let bench = release.bench();
+    let mut found = Vec::new();
     let (systems, kinds) = release.targeted;
     for system in systems {
         for seed in 1..=8 {
@@ -260,7 +267,8 @@ fn targeted_seeds_give_the_same_faults(release: &Release) {
 }
 
 fn a_simulated_seed_injects_the_same_faults_on_the_same_hosts(release: &Release) {
-    let (bench, mut found) = (Bench::new(), Vec::new());
+    let bench = Bench::new();
+    let mut found = Vec::new();
     for seed in 1..=3 {
         let flags = format!("--faults {} --every 2s --time-limit 14s", release.simulated);
         let ran: Ran = run(&bench, &format!("run --env sim {flags} --seed {seed}"));
@@ -278,7 +286,9 @@ fn routes_remain(release: &Release) {
     let bench = release.bench();
     let store = bench.store().canonicalize().unwrap();
     let id = |name| bench.latest(name).strip_prefix(&store).unwrap().display().to_string();
-    let (valid, invalid, live) = (id("valid"), id("invalid"), id(release.live_run));
+    let valid = id("valid");
+    let invalid = id("invalid");
+    let live = id(release.live_run);
     let server = Server::start(&bench);
     for (route, expected) in [
         ("/?outcome=invalid".to_string(), "invalid"),

@@ -42,8 +42,10 @@ fn a_run_without_rounds_stays_valid_and_replays_its_faults() {
 /// Stores a run, and changes its plan so that the seed draws other faults than the recorded ones.
 fn store_old_run(bench: &Bench, flags: &str) -> History {
     bench.run(&format!("run --env sim --every 2s --name old {flags}"));
-    let (folder, mut history) = (bench.latest("old"), bench.history("old"));
-    (history.header.harness, history.header.plan.faults.every) = (None, splitbrain_core::Nanos::secs(600));
+    let folder = bench.latest("old");
+    let mut history = bench.history("old");
+    history.header.harness = None;
+    history.header.plan.faults.every = splitbrain_core::Nanos::secs(600);
     let lines = history
         .events
         .iter()

@@ -103,7 +103,8 @@ impl Release {
     /// Asserts that `facts` contains each line of the recorded file `name`.
     #[track_caller]
     pub fn assert_kept(&self, name: &str, facts: impl IntoIterator<Item = String>) {
-        let (facts, file) = (BTreeSet::from_iter(facts), self.path(name));
+        let facts = BTreeSet::from_iter(facts);
+        let file = self.path(name);
         if self.is_being_recorded() {
             std::fs::write(&file, String::from_iter(facts.iter().map(|f| format!("{f}\n")))).unwrap();
         }

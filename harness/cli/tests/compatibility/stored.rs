@@ -15,7 +15,8 @@ for_each_release!(
 );
 
 fn runs_open_whole_and_keep_their_verdicts(release: &Release) {
-    let (bench, mut found) = (release.bench(), Vec::new());
+    let bench = release.bench();
+    let mut found = Vec::new();
     for (name, dry_run_flags) in release.runs {
         let ran = run(&bench, &format!("check store/{name}/latest --json"));
         let result = json(&ran);

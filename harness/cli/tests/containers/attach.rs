@@ -6,7 +6,8 @@ use std::time::Duration;
 
 #[test]
 fn the_pytest_example_passes() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/examples/pytest");
     let binary = std::path::Path::new(env!("CARGO_BIN_EXE_splitbrain"));
     let path = format!(
@@ -64,7 +65,8 @@ impl Containers {
             name,
             bench: Bench::new(),
         };
-        let (name, label) = (&containers.name, format!("--label=test={}", containers.name));
+        let name = &containers.name;
+        let label = format!("--label=test={}", containers.name);
         sh("docker", &["network", "create", "--internal", name]);
         for (n, (host, script)) in [("sink", sink), ("first", app), ("second", app)].iter().enumerate() {
             let flags = format!(

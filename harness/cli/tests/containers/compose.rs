@@ -32,7 +32,8 @@ fn member(name: &str) -> String {
 
 #[test]
 fn each_fault_is_verified_on_members_without_privileges() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     write(
         &bench,
         "compose.yaml",
@@ -66,7 +67,8 @@ fn each_fault_is_verified_on_members_without_privileges() {
 #[test]
 #[ignore = "nightly: repeats a scorecard at speed in compose"]
 fn rows_share_a_project_whose_time_is_faster() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     let slow = |name| member(name) + "      --heartbeat-interval 1000 --election-timeout 10000\n";
     write(
         &bench,
@@ -144,7 +146,8 @@ fn project() -> (Bench, std::process::Command) {
 
 #[test]
 fn a_partition_holds_across_a_restart_and_no_secret_is_stored() {
-    let (_one, (bench, mut command)) = (one_docker_run(), project());
+    let _one = one_docker_run();
+    let (bench, mut command) = project();
     crate::common::Ran::of(command.output().unwrap()).exits(0);
     let run = bench.latest("candidate");
     let log = |name: &str| std::fs::read_to_string(run.join("logs").join(name)).unwrap();
@@ -161,7 +164,8 @@ fn a_partition_holds_across_a_restart_and_no_secret_is_stored() {
 
 #[test]
 fn a_killed_control_process_leaves_only_the_files_of_the_user() {
-    let (_one, (bench, mut command)) = (one_docker_run(), project());
+    let _one = one_docker_run();
+    let (bench, mut command) = project();
     let mut control = command.spawn().unwrap();
     let has_started = || match bench.store().join("candidate/latest").exists() {
         true => Ok(()),
@@ -185,7 +189,8 @@ fn a_killed_control_process_leaves_only_the_files_of_the_user() {
 #[test]
 #[ignore = "nightly: takes two minutes"]
 fn init_asks_by_protocol_and_prefers_the_application() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     let web = "  web: { image: IMAGE, command: sleep 600, restart: always, deploy: { replicas: 2 } }";
     write(
         &bench,
@@ -211,7 +216,8 @@ fn init_asks_by_protocol_and_prefers_the_application() {
 
 #[test]
 fn init_measures_a_failover_beside_a_server_that_sends_no_request() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     lease::write_project(&bench, "correct", base_image());
     let line = format!("init compose.yaml --base-image {}", base_image());
     let out = bench.run(&line).exits(0).out;

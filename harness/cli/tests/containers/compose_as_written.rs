@@ -39,7 +39,8 @@ fn nothing_is_left(control: u32) -> Result<(), String> {
 fn run(bench: &Bench) -> Ran {
     let mut command = bench.command("run compose.yaml --seed 1");
     let control = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let (pid, ran) = (control.id(), Ran::of(control.wait_with_output().unwrap()).exits(0));
+    let pid = control.id();
+    let ran = Ran::of(control.wait_with_output().unwrap()).exits(0);
     assert_eq!(nothing_is_left(pid), Ok(()));
     ran
 }
@@ -131,7 +132,8 @@ leader = { matches = "leads" }
 
 #[test]
 fn a_project_is_resolved_and_started_as_by_compose_and_needs_no_image_for_sidecars() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     let _image = Finally("docker image rm splitbrain-test-kinds".into());
     let files = [
         ("compose.yaml", KINDS),
@@ -163,10 +165,8 @@ fn a_project_is_resolved_and_started_as_by_compose_and_needs_no_image_for_sideca
         )
     };
     assert_eq!((exits(false), exits(true)), (1, 0));
-    let (db, app) = (
-        log(&bench, "kinds", "db-candidate"),
-        log(&bench, "kinds", "app-1-candidate"),
-    );
+    let db = log(&bench, "kinds", "db-candidate");
+    let app = log(&bench, "kinds", "app-1-candidate");
     assert!(
         (2..=4).all(|life| db.contains(&format!("life {life} has pid 1 and core 0"))),
         "{db}"
@@ -210,7 +210,8 @@ x-splitbrain:
 
 #[test]
 fn a_running_project_keeps_its_files_and_its_names() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     let folder = bench.dir.path().display();
     let env = format!("FOLDER={folder}");
     write(
@@ -221,7 +222,8 @@ fn a_running_project_keeps_its_files_and_its_names() {
     std::os::unix::fs::chown(bench.dir.path().join("data/secret"), Some(70), None).unwrap();
     std::fs::set_permissions(bench.dir.path().join("data/secret"), PermissionsExt::from_mode(0o640)).unwrap();
     let program = try_sh("docker", &["compose", "version"]).map_or("docker-compose", |_| "docker compose");
-    let (compose, name) = (format!("cd {folder} && {program}"), "splitbrain-test-live");
+    let compose = format!("cd {folder} && {program}");
+    let name = "splitbrain-test-live";
     let _live = Finally(format!(
         "{compose} down --volumes --timeout 0; docker network rm {name}; docker volume rm {name}"
     ));
@@ -261,7 +263,8 @@ fn a_running_project_keeps_its_files_and_its_names() {
         }
     };
     eventually("the start", Duration::from_secs(120), has_started);
-    let (during, had_objects) = (state(), nothing_is_left(control.id()).is_err());
+    let during = state();
+    let had_objects = nothing_is_left(control.id()).is_err();
     control.kill().unwrap();
     control.wait().unwrap();
     eventually("the cleanup", Duration::from_secs(60), || nothing_is_left(control.id()));
@@ -283,7 +286,8 @@ x-splitbrain:
 
 #[test]
 fn a_project_with_a_one_shot_service_has_scenarios() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     write(&bench, &[("compose.yaml", ONE_SHOT)]);
     let ran = bench
         .run("run compose.yaml --scenario leader-crashes --dry-run")
@@ -295,7 +299,8 @@ fn a_project_with_a_one_shot_service_has_scenarios() {
 /// renamed it. The hooks need their user, folder and variable.
 #[test]
 fn a_termination_runs_pre_stop_and_the_next_start_runs_post_start() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     let project = r#"
 name: hooks
 services:
@@ -318,10 +323,8 @@ x-splitbrain:
     let of_copy = log(&bench, "hooks", "app-candidate");
     assert!(of_copy.contains("leader /etc/returned"), "{of_copy}");
 
-    let (name, file) = (
-        format!("hooks{}", std::process::id()),
-        bench.dir.path().join("compose.yaml"),
-    );
+    let name = format!("hooks{}", std::process::id());
+    let file = bench.dir.path().join("compose.yaml");
     let program = try_sh("docker", &["compose", "version"]).map_or("docker-compose", |_| "docker compose");
     let compose = format!("{program} --project-name {name} --file {}", file.display());
     let _down = Finally(format!("{compose} down --timeout 0"));

@@ -187,13 +187,15 @@ fn fetched_programs_are_mounted() {
 
 #[test]
 fn the_runner_image_runs_the_local_environment() {
-    let (bench, tag) = (Bench::new(), format!("splitbrain-test-runner-{}", std::process::id()));
+    let bench = Bench::new();
+    let tag = format!("splitbrain-test-runner-{}", std::process::id());
     std::fs::copy(crate::common::PROGRAM, bench.dir.path().join("splitbrain")).unwrap();
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../environments/docker/runner.Dockerfile"
     );
-    let (base, context) = (format!("BASE={}", base_image()), bench.dir.path().display().to_string());
+    let base = format!("BASE={}", base_image());
+    let context = bench.dir.path().display().to_string();
     sh(
         "docker",
         &[
@@ -217,10 +219,8 @@ fn the_runner_image_runs_the_local_environment() {
                 .unwrap(),
         )
     };
-    let (refused, allowed) = (
-        run(""),
-        run("--security-opt seccomp=unconfined --security-opt apparmor=unconfined"),
-    );
+    let refused = run("");
+    let allowed = run("--security-opt seccomp=unconfined --security-opt apparmor=unconfined");
     sh("docker", &["image", "rm", &tag]);
     assert!(refused.exits(2).err.contains("user namespace"));
     allowed.exits(0);

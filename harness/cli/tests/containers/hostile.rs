@@ -20,7 +20,8 @@ fn environments() -> [String; 2] {
 /// remains. Returns the log of the candidate.
 #[track_caller]
 fn check(bench: &Bench, attack: &str, flags: &str) -> String {
-    let (dir, service) = (bench.dir.path(), TcpListener::bind("0.0.0.0:0").unwrap());
+    let dir = bench.dir.path();
+    let service = TcpListener::bind("0.0.0.0:0").unwrap();
     let port = service.local_addr().unwrap().port();
     let fault = |fault| format!("[[script]]\nat = '500ms'\nlasting = '400ms'\nfault = {fault}");
     let script = match attack {
@@ -119,7 +120,8 @@ fn much_output_is_bounded() {
 #[test]
 #[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn many_reigns_are_judged() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     check(&bench, "reigns", "");
     assert_eq!(elections(&bench.history("candidate")), 100_001);
 }
@@ -127,7 +129,8 @@ fn many_reigns_are_judged() {
 #[test]
 #[ignore = "nightly: a million events"]
 fn too_many_events_end_the_run() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     fs::write(
         bench.dir.path().join("candidate.pl"),
         include_str!("hostile/candidate.pl"),

@@ -156,7 +156,8 @@ fn the_release_archive_has_the_names_that_binstall_expects() {
             .replace("{ version }", env!("CARGO_PKG_VERSION"))
             .replace("{ target }", &target)
     };
-    let (url, binary) = (expand("pkg-url"), expand("bin-dir"));
+    let url = expand("pkg-url");
+    let binary = expand("bin-dir");
     let archive = url.rsplit('/').next().unwrap();
     let steps = format!(
         "{script} .; sha256sum --check {archive}.sha256; tar -xf {archive}; {binary} --version; \

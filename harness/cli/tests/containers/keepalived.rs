@@ -28,9 +28,11 @@ impl Machines {
             let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../environments/docker/base-image");
             sh(script, &Vec::from_iter([IMAGE].into_iter().chain(PACKAGES.split(' '))));
         }
-        let (name, bench) = (format!("sbtest-vip-{}", std::process::id()), Bench::new());
+        let name = format!("sbtest-vip-{}", std::process::id());
+        let bench = Bench::new();
         let machines = Machines { name, bench };
-        let (name, key) = (&machines.name, machines.bench.dir.path().join("key"));
+        let name = &machines.name;
+        let key = machines.bench.dir.path().join("key");
         sh(
             "ssh-keygen",
             &["-q", "-t", "ed25519", "-N", "", "-f", key.to_str().unwrap()],

@@ -17,7 +17,8 @@ fn run(file: (&str, &str), keys: &str, flags: &str) -> Ran {
         "time-limit = '2s'\n[deploy]\nfailure-timeout = '1s'\n{}\n{keys}",
         shop::OBSERVE
     );
-    let (bench, image) = (Bench::new(), base_image());
+    let bench = Bench::new();
+    let image = base_image();
     for (name, text) in [file, ("plan.toml", &plan)] {
         std::fs::write(bench.dir.path().join(name), text).unwrap();
     }
@@ -65,7 +66,8 @@ fn only_a_star_closes_the_route_out_of_a_project() {
     for (name, is_open) in [("pay.test", true), ("*", false)] {
         let listener = TcpListener::bind((address.as_str(), 0)).unwrap();
         listener.set_nonblocking(true).unwrap();
-        let (script, target) = (CLIENT.replace('$', "$$"), listener.local_addr().unwrap().to_string());
+        let script = CLIENT.replace('$', "$$");
+        let target = listener.local_addr().unwrap().to_string();
         let app = json!({"image": base_image(), "command": ["perl", "-e", script, "app", target], "scale": 2});
         let keys = format!("outside = ['{name}']\n[compose]\nfile = 'compose.yaml'\ncandidates = 'app'\njobs = []");
         let ran = run(

@@ -29,7 +29,8 @@ fn check_accepted(hosts: &str, plan: &str) -> Bench {
 #[test]
 fn missing_programs_and_blocked_ports_are_named() {
     let hosts = SshHosts::start(2);
-    let (flags, on_n2) = (&hosts.flags(2), |command| hosts.exec(&hosts.names[1], command));
+    let flags = &hosts.flags(2);
+    let on_n2 = |command| hosts.exec(&hosts.names[1], command);
     assert!(check_accepted(flags, ETCD).history("etcd").header.versions["etcd"].starts_with("3."));
 
     on_n2("iptables -A INPUT -p tcp --dport 2380 -j DROP");
@@ -97,7 +98,8 @@ fn missing_rights_refuse_only_the_faults_that_need_them() {
 #[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn wrong_lists_of_hosts_and_sudo_settings_are_named() {
     let hosts = SshHosts::start(2);
-    let (flags, on_n1) = (&hosts.flags(2), |command| hosts.exec(&hosts.names[0], command));
+    let flags = &hosts.flags(2);
+    let on_n1 = |command| hosts.exec(&hosts.names[0], command);
     check(&hosts.flags(1), RAFT, &["needs 2 hosts"]);
     let twice = flags.replace(&hosts.ports[1].to_string(), &hosts.ports[0].to_string());
     check(&twice, RAFT, &["list each host once"]);

@@ -105,7 +105,8 @@ fn with_real_names(arguments: &str, bench: &Bench, hosts: &mut Option<SshHosts>)
 fn the_readme_shows_real_output() {
     // Hosts and times differ from run to run.
     let letters = |text: &str| String::from_iter(text.chars().filter(|c| c.is_alphabetic()));
-    let (bench, commands) = (Bench::new(), manual::blocks(README, "sh").remove(0));
+    let bench = Bench::new();
+    let commands = manual::blocks(README, "sh").remove(0);
     let Some(Line::Splitbrain(arguments, code)) = commands.lines().last().and_then(Line::parse) else {
         panic!("the first block does not end with a run");
     };

@@ -229,9 +229,11 @@ const NAMES: &str = r#"
 #[test]
 #[ignore = "nightly: takes two minutes"]
 fn names_resolve_on_machines_and_a_wrong_one_is_reported() {
-    let (hosts, bench) = (SshHosts::start(3), Bench::new());
+    let hosts = SshHosts::start(3);
+    let bench = Bench::new();
     let files = || Vec::from_iter(hosts.names.iter().map(|name| hosts.exec(name, "cat /etc/hosts")));
-    let (before, line) = (files(), format!("run plan.toml {}", hosts.flags(3)));
+    let before = files();
+    let line = format!("run plan.toml {}", hosts.flags(3));
     let run = |name: &str| {
         let plan = format!("{NAMES}\ndeploy.candidate.env.DB_HOST = '{name}'");
         std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
@@ -251,8 +253,10 @@ fn names_resolve_on_machines_and_a_wrong_one_is_reported() {
 
 #[test]
 fn aliases_and_jump_hosts_come_from_the_ssh_configuration() {
-    let (hosts, bench) = (SshHosts::start(3), Bench::new());
-    let (key, port) = (hosts.identity().display().to_string(), hosts.ports[0]);
+    let hosts = SshHosts::start(3);
+    let bench = Bench::new();
+    let key = hosts.identity().display().to_string();
+    let port = hosts.ports[0];
     let config = format!(
         "Host gate\nHostName 127.0.0.1\nPort {port}\nHost one\nHostName {}\nProxyJump gate\nHost two\nHostName {}\n\
          ProxyCommand ssh -F ~/.ssh/config gate -W %h:%p\n\

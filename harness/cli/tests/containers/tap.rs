@@ -12,7 +12,8 @@ fn the_tap_reads_an_isolated_container() {
 
 #[test]
 fn the_tap_reads_connections_that_are_older_than_the_agents_of_a_project() {
-    let (_one, bench) = (one_docker_run(), Bench::new());
+    let _one = one_docker_run();
+    let bench = Bench::new();
     let service = |script: &str, replicas: u8| {
         let command = ["perl", "-e", &script.replace('$', "$$"), "shop"];
         json!({"image": base_image(), "command": command, "deploy": {"replicas": replicas}})

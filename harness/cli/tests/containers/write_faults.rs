@@ -22,11 +22,10 @@ fn writes_are_caught_in_a_compose_project() {
         json!({"image": base_image(), "command": command, "deploy": {"replicas": replicas}})
     };
     for case in ledger::CASES {
-        let (server, client) = (
-            service(ledger::SERVER, case.mode, 1),
-            service(ledger::CLIENT, "ledger", 2),
-        );
-        let (bench, project) = (Bench::new(), json!({"services": {"ledger": server, "app": client}}));
+        let server = service(ledger::SERVER, case.mode, 1);
+        let client = service(ledger::CLIENT, "ledger", 2);
+        let bench = Bench::new();
+        let project = json!({"services": {"ledger": server, "app": client}});
         std::fs::write(bench.dir.path().join("compose.yaml"), project.to_string()).unwrap();
         let table = "[compose]\nfile = 'compose.yaml'\ncandidates = 'app'\njobs = []";
         case.check(&bench, table, &format!("--base-image {}", base_image()));

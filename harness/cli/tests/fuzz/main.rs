@@ -104,7 +104,8 @@ fn mutate(rng: &mut Rng, text: &str) -> String {
     let mut choices = Vec::from_iter((0..lines.len()).filter(|n| n % 8 == 0 || !lines[*n].contains("observe")));
     choices.extend([0, lines.len() - 1].repeat(choices.len() / 10));
     for _ in 0..rng.random_range(1..=3) {
-        let (n, other) = (*pick(rng, &choices), lines[*pick(rng, &choices)].clone());
+        let n = *pick(rng, &choices);
+        let other = lines[*pick(rng, &choices)].clone();
         let mut parts = tokens(&lines[n]);
         parts.push("");
         let numbers = Vec::from_iter((0..parts.len()).filter(|at| parts[*at].parse::<u64>().is_ok()));
@@ -131,10 +132,8 @@ fn mutate(rng: &mut Rng, text: &str) -> String {
 
 /// Runs one round. Returns the number of inputs that the program has refused.
 fn run_round(corpus: &Corpus, round: u64) -> usize {
-    let (rng, dir) = (
-        &mut rng_for_label(round, "fuzz"),
-        tempfile::tempdir_in("/dev/shm").unwrap().keep(),
-    );
+    let rng = &mut rng_for_label(round, "fuzz");
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap().keep();
     let run = |line: String| {
         let mut command = Command::new("prlimit");
         command
@@ -176,15 +175,14 @@ fn run_round(corpus: &Corpus, round: u64) -> usize {
 fn mutated_inputs_cause_no_panic() {
     let rounds = std::env::var("SPLITBRAIN_FUZZ_ROUNDS").unwrap_or(ROUNDS.into());
     let (first, end) = rounds.split_once("..").expect("a range such as 0..10");
-    let (rounds, corpus) = (
-        Vec::from_iter(first.parse().unwrap()..end.parse().unwrap()),
-        Corpus::create(),
-    );
+    let rounds = Vec::from_iter(first.parse().unwrap()..end.parse().unwrap());
+    let corpus = Corpus::create();
     let halves = Vec::from_iter(rounds.chunks(rounds.len().div_ceil(2)));
     let refused = splitbrain_host::linux::threads::map_concurrently(&halves, |half| {
         half.iter().map(|round| run_round(&corpus, *round)).sum::<usize>()
     });
-    let (inputs, refused) = (rounds.len() * (FOREIGN + NATIVE + PLANS), refused.iter().sum::<usize>());
+    let inputs = rounds.len() * (FOREIGN + NATIVE + PLANS);
+    let refused = refused.iter().sum::<usize>();
     println!("{inputs} inputs, {refused} refused");
     assert!(
         (inputs / 10..inputs * 9 / 10).contains(&refused),

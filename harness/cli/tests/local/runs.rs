@@ -134,10 +134,8 @@ fn captured_messages_are_drawn() {
             .exits(0);
         std::fs::read_to_string(bench.latest("raft").join("messages.html")).unwrap()
     };
-    let (before, after) = (
-        page(Nanos::ZERO, cut - Nanos::millis(200)),
-        page(cut, cut + Nanos::secs(3)),
-    );
+    let before = page(Nanos::ZERO, cut - Nanos::millis(200));
+    let after = page(cut, cut + Nanos::secs(3));
     assert!(before.contains("VoteReply granted") && !before.contains("class=\"cross\""));
     assert!(after.contains("class=\"cross\""));
     std::fs::remove_file(bench.latest("raft").join("network-sent.pcap")).unwrap();
@@ -360,7 +358,8 @@ fn full_disk_leaves_the_old_report() {
 }
 
 fn run_fits_into_a_gigabyte_of_address_space() {
-    let (bench, mut shell) = (Bench::new(), std::process::Command::new("sh"));
+    let bench = Bench::new();
+    let mut shell = std::process::Command::new("sh");
     let script = "ulimit -v 1000000 && exec \"$0\" run --env local --faults none --time-limit 1s";
     shell.args(["-c", script, PROGRAM]).current_dir(&bench.dir);
     Ran::of(shell.output().unwrap()).exits(0);

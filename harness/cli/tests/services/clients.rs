@@ -65,7 +65,9 @@ fn hazelcast_library() {
 #[test]
 #[ignore = "nightly: needs client-go and Kubernetes"]
 fn client_go_steps_down_without_its_api_server() {
-    let (_one, bench, system) = (one_large_cluster(), Bench::new(), "k8s-lease-go");
+    let _one = one_large_cluster();
+    let bench = Bench::new();
+    let system = "k8s-lease-go";
     bench
         .run(&format!("run cut-api-server --system {system} --seed 7"))
         .exits(0);

@@ -43,7 +43,8 @@ const ANOMALY: &str = "checker = 'leader-per-epoch', severity = 'violation'";
 fn a_run_counts_only_if_it_meets_all_conditions() {
     let bench = bench_with_versions();
     let narrow = |keys| format!("{ANOMALY}, {keys}");
-    let (differs, versions) = ((1, "differs"), ["1.1", "1.4"]);
+    let differs = (1, "differs");
+    let versions = ["1.1", "1.4"];
     for (versions, anomaly, (code, result)) in [
         (
             versions,
@@ -83,7 +84,8 @@ fn a_blind_search_rejects_another_cause_and_keeps_its_runs() {
         serde_json::from_str::<Value>(&run(&bench, &line).exits(code).out).unwrap()
     };
     let (other, toy) = std::thread::scope(|scope| {
-        let (other, toy) = (scope.spawn(|| search("other", 1)), search("toy", 0));
+        let other = scope.spawn(|| search("other", 1));
+        let toy = search("toy", 0);
         (other.join().unwrap(), toy)
     });
     assert_eq!(other["total"], json!({ "found": 0, "entries": 1 }));

@@ -42,7 +42,8 @@ fn result(plan: &str, code: i32) -> Value {
 fn an_isolated_master_loses_writes_directly_and_through_sentinel() {
     let check = |url: &str| {
         let (bench, ran) = run(&format!("{SENTINEL}[deploy.client]\nurl = '{url}'"));
-        let (out, result) = (ran.exits(1).out, bench.verdicts("candidate"));
+        let out = ran.exits(1).out;
+        let result = bench.verdicts("candidate");
         assert!(
             out.contains("lost writes") && elections(&bench.history("candidate")) > 1,
             "{out}"
@@ -84,7 +85,8 @@ fn survives_a_kill_with(keys: &str, command: &str, url: &str) {
     let (bench, ran) = run(&format!(
         "{keys}\nworkload = 'register'\n{KILL}\n[deploy.server]\n{server}\n[deploy.client]\n{client}"
     ));
-    let (out, result) = (ran.exits(0).out, bench.verdicts("candidate"));
+    let out = ran.exits(0).out;
+    let result = bench.verdicts("candidate");
     assert!(
         result["clients"]["faults"][1]["write-outage"]["duration"].as_u64() > Some(900_000_000),
         "{out}"

@@ -9,7 +9,8 @@ const ETCD: &str = include_str!("../../../../workloads/definitions/examples/etcd
 fn write_plan(bench: &Bench, head: &str, faults: &[&str], seconds_apart: usize) {
     let mut plan = format!("time-limit = '{}s'\n{head}\n", faults.len() * seconds_apart + 1);
     for (number, fault) in faults.iter().enumerate() {
-        let (at, lasting) = (number * seconds_apart + 1, seconds_apart - 2);
+        let at = number * seconds_apart + 1;
+        let lasting = seconds_apart - 2;
         plan += &format!("[[script]]\nat = '{at}s'\nlasting = '{lasting}s'\nfault = '{fault}'\ntarget = 'leader'\n");
         if *fault == "partition" {
             plan += "shape = 'isolate-one'\n";
@@ -32,7 +33,8 @@ fn etcd_as_a_file_sees_the_leaders_of_the_built_in_signal() {
         10,
     );
     bench.run("run plan.toml --seed 1").exits(0);
-    let (mut logged, mut sampled) = (Vec::<(Name, Nanos)>::new(), Vec::new());
+    let mut logged = Vec::<(Name, Nanos)>::new();
+    let mut sampled = Vec::new();
     for event in bench.history("etcd-gauge").events {
         match event.body {
             Body::Logged { host, .. } => logged.push((host, event.time)),

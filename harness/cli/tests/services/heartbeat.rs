@@ -54,10 +54,8 @@ fn assert_proven(signal: &str, claims: bool, checkers: &[&str]) {
 
 #[test]
 fn an_overlap_of_a_tenth_of_the_timeout_is_proven() {
-    let (page, both) = (
-        "command = 'cat role', leader.matches = 'won'",
-        ["exclusion", "exclusive-work"],
-    );
+    let page = "command = 'cat role', leader.matches = 'won'";
+    let both = ["exclusion", "exclusive-work"];
     std::thread::scope(|scope| {
         scope.spawn(|| assert_proven(LINES, true, &both));
         scope.spawn(|| assert_proven(LINES, false, &both[1..]));

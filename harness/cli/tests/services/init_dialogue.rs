@@ -19,7 +19,8 @@ while True:
 /// Returns the output up to `text`.
 #[track_caller]
 fn read_until(terminal: &mut File, text: &str) -> String {
-    let (mut seen, mut byte) = (Vec::new(), [0]);
+    let mut seen = Vec::new();
+    let mut byte = [0];
     while !seen.ends_with(text.as_bytes()) {
         let has_more = terminal.read_exact(&mut byte).is_ok();
         assert!(has_more, "no '{text}' in {}", String::from_utf8_lossy(&seen));

@@ -56,7 +56,8 @@ fn a_fault_hits_the_server_of_the_leader() {
 
     let events = run_script("zk-sequential", script);
     let (target, _) = target_and_logger(&events, FaultKind::Pause, "session-moved");
-    let (mut leader, mut lines) = (None, BTreeMap::new());
+    let mut leader = None;
+    let mut lines = BTreeMap::new();
     for event in events.iter().take_while(|event| !matches!(event.body, Body::Fault(_))) {
         match &event.body {
             Body::Elected { host, .. } => leader = Some(*host),

@@ -66,7 +66,8 @@ fn a_key_counts_once_among_all_replicas_and_a_new_key_counts_again() {
 
 #[test]
 fn the_retry_after_a_lost_answer_changes_nothing() {
-    let (bench, source) = (Bench::new(), CHARGER.replace("count()", "count(int(host[1:]) * 10000)"));
+    let bench = Bench::new();
+    let source = CHARGER.replace("count()", "count(int(host[1:]) * 10000)");
     let script = "script = [{ at = '1s', lasting = '1s', fault = 'lost-answer' }]";
     run(
         &bench,
@@ -99,7 +100,8 @@ while not time.sleep(0.1):
 "#;
     let command = "mkdir -p lib && echo 'import sys; sys.customized = True' >lib/sitecustomize.py && \
         cp /etc/ssl/certs/ca-certificates.crt bundle.pem && exec /usr/bin/python3 a.py";
-    let (bench, own) = (Bench::new(), "\nenv.PYTHONPATH = 'lib'");
+    let bench = Bench::new();
+    let own = "\nenv.PYTHONPATH = 'lib'";
     run_with(&bench, ("a.py", source), command, "", KEYS, own).exits(0);
     assert!(shop::writes(&bench).iter().any(|it| it.is_accepted()));
 }

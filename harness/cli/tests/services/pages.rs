@@ -110,7 +110,8 @@ const FAILURES: [Failure; 9] = [
 
 #[test]
 fn the_first_screen_has_the_drawing_and_the_account_of_the_cause() {
-    let (bench, mut browser) = (Bench::new(), Chromium::start("first-screen"));
+    let bench = Bench::new();
+    let mut browser = Chromium::start("first-screen");
     let archive = format!("{ROOT}/harness/cli/tests/failures/runs.tar.zst");
     crate::common::machines::sh("tar", &["-xf", &archive, "-C", bench.dir.path().to_str().unwrap()]);
     bench.run("run forget-vote --seed 10").exits(1);
@@ -167,7 +168,8 @@ fn check_links_of_steps(browser: &mut Chromium, run: &str) {
 
 #[test]
 fn the_lanes_of_a_large_cluster_are_folded() {
-    let (bench, mut browser) = (Bench::new(), Chromium::start("folded"));
+    let bench = Bench::new();
+    let mut browser = Chromium::start("folded");
     bench
         .run("run --env sim --system bully --nodes 100 --faults none --time-limit 2s --seed 1")
         .exits(0);
@@ -192,12 +194,14 @@ fn the_lanes_of_a_large_cluster_are_folded() {
 #[test]
 fn the_store_can_be_browsed() {
     const HOSTILE: &str = "<img src=x onerror=alert(1)> #?%\"'";
-    let (bench, mut browser) = (Bench::new(), Chromium::start("serve"));
+    let bench = Bench::new();
+    let mut browser = Chromium::start("serve");
     bench.run("run --env sim --seed 1").exits(0);
     bench
         .run("run --env sim --mutant resume-term --seed 1 --name old")
         .exits(1);
-    let (old, verdicts) = (bench.latest("old"), bench.verdicts("old").to_string());
+    let old = bench.latest("old");
+    let verdicts = bench.verdicts("old").to_string();
     fs::write(
         old.join("verdicts.json"),
         verdicts.replace("reign-per-epoch\",\"fig", "<img src=x>\",\"fig"),
@@ -258,7 +262,8 @@ fn the_store_can_be_browsed() {
 
 #[test]
 fn a_click_highlights_a_part_of_the_linearization() {
-    let (bench, mut browser) = (Bench::new(), Chromium::start("linearization"));
+    let bench = Bench::new();
+    let mut browser = Chromium::start("linearization");
     bench
         .run(
             "run --env sim --workload register --mutant local-read -o check-quorum=false \

@@ -59,7 +59,8 @@ fn a_pause_takes_over_a_held_call() {
         let pause = "{ when = 'point', lasting = '500ms', fault = 'pause', target = 'event-host' }";
         let bench = counter(&format!("{{ call = 'sync', after = {after} }}"), pause);
         bench.run("run plan.toml --seed 1").exits(0);
-        let (log, history) = (log(&bench), bench.history("candidate"));
+        let log = log(&bench);
+        let history = bench.history("candidate");
         assert_eq!(crate::common::faults(&history), 2);
         assert!(!log.contains("failed"), "{log}");
         assert!(
@@ -139,7 +140,8 @@ fn standbys(lazy: &str) -> serde_json::Value {
 
 #[test]
 fn a_standby_that_cannot_take_over_is_named() {
-    let (stuck, healthy) = (standbys("c2"), standbys("nobody"));
+    let stuck = standbys("c2");
+    let healthy = standbys("nobody");
     assert_eq!(
         stuck["anomalies"][0]["title"], "the standby c2 did not take over",
         "{stuck:#}"

@@ -18,7 +18,8 @@ fn example(language: &str) -> (&'static str, Vec<&'static str>) {
 
 /// Builds an example with the commands of the document, and tests it. `number` selects a loopback address.
 fn check(language: &str, file: &str, number: u8) {
-    let (bench, (code, commands)) = (Bench::new(), example(language));
+    let bench = Bench::new();
+    let (code, commands) = example(language);
     // The example is the candidate of the release, so this test also holds the library against the release.
     let released = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compatibility/released/candidates/");
     assert_eq!(code, std::fs::read_to_string(released.to_string() + file).unwrap());
@@ -87,7 +88,8 @@ fn check_errors(mut command: Command, number: u8) {
     let write = |base, value| json!({"store": "write", "token": 7, "base": base, "value": value});
     let answer = candidate.execute("write", || drop(receive(&mut accept(), &first_read)));
     assert!(answer["fail"].is_object(), "no reply to the first read: {answer}");
-    let (mut connection, mut late_id) = (None, Value::Null);
+    let mut connection = None;
+    let mut late_id = Value::Null;
     let answer = candidate.execute("next", || {
         let stream = connection.insert(accept());
         serve(stream, &first_read, json!({"result": "last", "seq": 4, "value": 50}));

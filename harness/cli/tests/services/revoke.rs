@@ -20,7 +20,8 @@ const MARIADB: &str = "witness.url = 'mysql://app@{ip}:3306/test'
 /// If `deploy` contains the heading `[deploy]`, the keys before it are those of the plan.
 #[track_caller]
 fn run(deploy: &str, arguments: &str, target: &str, code: i32) -> (String, String) {
-    let (bench, server) = (Bench::new(), arguments.split(' ').next().unwrap());
+    let bench = Bench::new();
+    let server = arguments.split(' ').next().unwrap();
     let key = if target == "leader" { "" } else { "app/shard-(?P<key>.)" };
     let (options, deploy) = deploy.split_once("[deploy]").unwrap_or(("", deploy));
     let plan = format!(

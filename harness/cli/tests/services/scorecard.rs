@@ -85,10 +85,8 @@ fn each_row_has_its_own_finding_and_the_baseline_knows_it_by_scenario() {
         let other = read(&bench, "baseline.toml").replace("leader-is-isolated", "leader-flaps");
         fs::write(bench.dir.path().join("other.toml"), other).unwrap();
         for (file, code, word) in [("baseline.toml", 0, "known"), ("other.toml", 1, "new")] {
-            let (bench, line) = (
-                &bench,
-                format!("{search} leader-is-isolated --baseline {file} --store {word}"),
-            );
+            let bench = &bench;
+            let line = format!("{search} leader-is-isolated --baseline {file} --store {word}");
             scope.spawn(move || assert!(bench.run(&line).exits(code).out.contains(&format!("violation, {word}"))));
         }
     });

@@ -40,7 +40,8 @@ fn shells_complete_values() {
             .args(arguments)
             .current_dir(bench.dir.path());
         command.env("TERM", "dumb").env("HOME", bench.dir.path());
-        let (input, output) = (slave.try_clone().unwrap(), slave.try_clone().unwrap());
+        let input = slave.try_clone().unwrap();
+        let output = slave.try_clone().unwrap();
         let mut child = command.stdin(input).stdout(output).stderr(slave).spawn().unwrap();
         drop(command);
         let mut answer = |keys: &str| {

@@ -33,7 +33,8 @@ fn locks(bench: &Bench) -> Vec<LockEvent> {
 /// Asserts that the holders of `key` are the hosts that were elected, and returns how the first grant ended.
 #[track_caller]
 fn first_end(bench: &Bench, key: &str) -> LockChange {
-    let (history, locks) = (bench.history("candidate"), locks(bench));
+    let history = bench.history("candidate");
+    let locks = locks(bench);
     let elected = history.events.iter().filter_map(|event| match event.body {
         Body::Elected { host, .. } => Some(host),
         _ => None,

@@ -80,7 +80,8 @@ fn compare(server: &str, client: &str, ways: &[(&str, &str)]) {
             let outcomes = Vec::from_iter(writes.iter().filter(|it| it.0 == job).map(|it| it.1));
             let count = |outcome| outcomes.iter().filter(|it| **it == outcome).count();
             let (_, rest) = log.split_once(&format!("stored {job} ")).expect(&log);
-            let (accepted, stored) = (count(WriteOutcome::Ok), rest[..1].parse().unwrap());
+            let accepted = count(WriteOutcome::Ok);
+            let stored = rest[..1].parse().unwrap();
             let possible = accepted..=accepted + count(WriteOutcome::Info);
             assert!(possible.contains(&stored), "{job}: {outcomes:?}, but {stored} stored");
             letters.extend(outcomes.iter().flat_map(|it| format!("{it:?}").chars().next()));

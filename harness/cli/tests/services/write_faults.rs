@@ -118,7 +118,8 @@ fn twenty_seeds_tell_the_fenced_resource_from_the_unfenced_one() {
 #[test]
 fn a_plan_that_cannot_catch_a_write_is_refused_with_a_remedy() {
     let script = |keys: &str| format!("script = [{{ lasting = '1s', {keys} }}]\n[deploy]");
-    let (no_writes, late) = (("writes =", "# writes ="), script("fault = 'late-write'"));
+    let no_writes = ("writes =", "# writes =");
+    let late = script("fault = 'late-write'");
     let at_server = script("fault = 'late-write', target = 'host:s1'");
     let cases: [(&[Edit], &str, &str); 5] = [
         (&[no_writes], "--scenario write-arrives-late", "key writes"),

@@ -49,7 +49,8 @@ fn compare(protocol: &str, keys: &str, server: &str, dump: &str) {
         std::fs::write(bench.dir.path().join(name), text).unwrap();
     }
     bench.run("run plan.toml --seed 1").exits(0);
-    let (mut writes, mut stored) = (Vec::new(), Vec::new());
+    let mut writes = Vec::new();
+    let mut stored = Vec::new();
     for event in &bench.history("candidate").events {
         match &event.body {
             Body::Wrote(_, write) => writes.push((write.job.unwrap(), write.outcome)),

@@ -28,7 +28,8 @@ impl ServerKind {
 impl Deploy {
     /// The plan check refuses an invalid entry. The key `nodes` can change the hosts of the only entry.
     pub fn listed_servers(&self) -> Vec<ServerKind> {
-        let (mut kinds, mut next) = (Vec::new(), 1);
+        let mut kinds = Vec::new();
+        let mut next = 1;
         for entry in self.server_system.iter().flat_map(|list| list.split(',')) {
             let name = entry.split(['@', ':']).next().unwrap_or_default().to_ascii_lowercase();
             let count = entry.split_once(':').and_then(|(_, count)| count.parse::<u8>().ok());

@@ -25,7 +25,8 @@ impl Plan {
 
     /// Checks the keys `outside` and `answers`. `is_host` tells the names of the hosts of the run.
     pub fn check_outside(&self, is_host: impl Fn(&str) -> bool) -> Result<(), String> {
-        let (names, answers) = (self.deploy.outside_names(), &self.deploy.answers);
+        let names = self.deploy.outside_names();
+        let answers = &self.deploy.answers;
         let is_own = |name: &&String| {
             *name == "localhost"
                 || is_host(name)

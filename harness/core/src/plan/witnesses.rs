@@ -5,7 +5,8 @@ use crate::environment::Isolation;
 impl Plan {
     /// Returns `true` if the observers of the servers look for lock servers, and ask them.
     pub fn has_witnesses(&self) -> bool {
-        let (deploy, table) = (&self.deploy, self.deploy.witness.as_ref());
+        let deploy = &self.deploy;
+        let table = self.deploy.witness.as_ref();
         // A survey does not know yet which hosts are the candidates.
         let has_servers = deploy.has_candidates() || deploy.judged_signal().is_some_and(|signal| signal.survey);
         // A machine can run servers that have nothing to do with the plan.
@@ -15,10 +16,8 @@ impl Plan {
 
     /// Returns `true` if the run creates each server that a witness can ask, and all its data.
     pub fn creates_lock_servers(&self) -> bool {
-        let (built_in, keys) = (
-            self.deploy.listed_servers(),
-            self.deploy.witness.clone().unwrap_or_default(),
-        );
+        let built_in = self.deploy.listed_servers();
+        let keys = self.deploy.witness.clone().unwrap_or_default();
         let is_built_in = built_in
             .iter()
             .any(|kind| keys.server.is_none() || kind.lock_server() == keys.server);
@@ -58,7 +57,8 @@ mod tests {
     #[test]
     fn a_server_that_can_have_data_of_the_user_is_not_the_runs_own() {
         use Environment::*;
-        let (mount, redis) = (json!({"mounts": ["/data:rw"]}), json!({"servers": "redis"}));
+        let mount = json!({"mounts": ["/data:rw"]});
+        let redis = json!({"servers": "redis"});
         let asking = |witness| json!({"deploy": {"servers": "redis", "witness": witness}});
         for (environment, keys, is_own) in [
             (Local, json!({"hosts": {"mounts": ["/data"]}}), true),

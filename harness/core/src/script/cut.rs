@@ -50,7 +50,8 @@ impl TryFrom<String> for Links {
             name if name.ends_with('-') || name.starts_with('-') => Err(expected()),
             name => name.parse::<Name>().map_err(|_| expected()),
         };
-        let (src, dst) = (name(left)?, name(right)?);
+        let src = name(left)?;
+        let dst = name(right)?;
         if src == dst {
             return Err(invalid("a link needs two hosts"));
         }

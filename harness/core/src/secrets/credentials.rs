@@ -129,8 +129,10 @@ fn is_generated(value: &str) -> bool {
 
 /// Returns the value of the parameter that `found` names, if it is a credential.
 fn parameter(text: &str, found: &Captures) -> Option<Credential> {
-    let (whole, name) = (found.get(0)?, found["name"].to_ascii_lowercase());
-    let (before, rest) = (text[..whole.start()].trim_end_matches(' '), &text[whole.end()..]);
+    let whole = found.get(0)?;
+    let name = found["name"].to_ascii_lowercase();
+    let before = text[..whole.start()].trim_end_matches(' ');
+    let rest = &text[whole.end()..];
     let is_json = found["sign"].contains(':');
     let is_in_query = text[..whole.start()].ends_with(['?', '&']);
     let is_in_connection = !is_in_query && CONNECTION_KEY.is_match(text);

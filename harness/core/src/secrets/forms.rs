@@ -32,7 +32,8 @@ fn base64(secret: &[u8], preceding: usize) -> String {
 
 /// Returns the escapes of a character in URLs, JSON, SQL, HTML and the strings of programming languages.
 fn escapes_of(letter: char) -> Vec<String> {
-    let (code, text) = (u32::from(letter), letter.to_string());
+    let code = u32::from(letter);
+    let text = letter.to_string();
     let mut all = vec![
         text.bytes().map(|byte| format!("%{byte:02x}")).collect(),
         text.bytes().map(|byte| format!("\\x{byte:02x}")).collect(),
@@ -149,7 +150,8 @@ impl Reader<'_> {
 
     /// A secret never spans a line break, so that a log need not hold back a complete line.
     fn plain_end(&mut self, letter: char, position: usize, ignores_case: bool) -> Option<usize> {
-        let (mut buffer, rest) = ([0; 4], &self.bytes[position..]);
+        let mut buffer = [0; 4];
+        let rest = &self.bytes[position..];
         let wanted = letter.encode_utf8(&mut buffer).as_bytes();
         let is_same = |(a, b): (&u8, &u8)| a == b || (ignores_case && a.eq_ignore_ascii_case(b));
         let fits = letter != '\n' && wanted.iter().zip(rest).all(is_same);

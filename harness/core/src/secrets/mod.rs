@@ -158,7 +158,8 @@ mod tests {
         let secrets = Secrets::new(["abab", "ababcd", "x\"yz"].map(String::from));
         let text = br#"aabab ababcd aba x\"yz."#;
         for size in 1..=text.len() {
-            let (mut pending, mut masked) = (Vec::new(), Vec::new());
+            let mut pending = Vec::new();
+            let mut masked = Vec::new();
             for chunk in text.chunks(size) {
                 pending.extend(chunk);
                 masked.extend(secrets.mask_stream(&mut pending));
@@ -171,7 +172,8 @@ mod tests {
     #[track_caller]
     fn masked(secret: &str, text: &str) -> String {
         let secrets = Secrets::new([secret.to_string()]);
-        let (mut pending, mut stream) = (Vec::new(), Vec::new());
+        let mut pending = Vec::new();
+        let mut stream = Vec::new();
         for byte in text.bytes().chain([b'\n']) {
             pending.push(byte);
             stream.extend(secrets.mask_stream(&mut pending));

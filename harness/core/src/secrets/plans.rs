@@ -142,7 +142,8 @@ fn placeholders(text: &str) -> impl Iterator<Item = (Range<usize>, &str)> {
 
 /// Replaces the placeholders for which `value_of` has a value.
 fn fill(text: &str, value_of: &mut impl FnMut(&str) -> Option<String>) -> String {
-    let (mut filled, mut end) = (String::new(), 0);
+    let mut filled = String::new();
+    let mut end = 0;
     for (range, name) in placeholders(text) {
         if let Some(value) = value_of(name) {
             filled.extend([&text[end..range.start], &value]);
@@ -300,7 +301,8 @@ impl PlanSecrets {
         let secrets = places.filter_map(|range| Some((range.clone(), self.names.get(&text[range])?.as_str())));
         let mut found: Vec<_> = placeholders(text).chain(secrets).collect();
         found.sort_by_key(|(range, _)| (range.start, Reverse(range.end)));
-        let (mut masked, mut end) = (String::new(), 0);
+        let mut masked = String::new();
+        let mut end = 0;
         for (range, name) in found {
             if range.start >= end {
                 masked.extend([&text[end..range.start], NAMED_PLACEHOLDER, name, ">"]);
@@ -378,14 +380,16 @@ mod tests {
     use serde_json::json;
 
     fn plan(mut keys: Value) -> Plan {
-        (keys["system"], keys["environment"]) = (json!("candidate"), json!("local"));
+        keys["system"] = json!("candidate");
+        keys["environment"] = json!("local");
         Plan::from_json(keys).unwrap()
     }
 
     /// Returns the masked plan as JSON, after a check that its variables restore it.
     #[track_caller]
     fn masked(plan: &Plan) -> Value {
-        let (masked, variables) = (masked_plan(plan), PlanSecrets::of(plan).variables());
+        let masked = masked_plan(plan);
+        let variables = PlanSecrets::of(plan).variables();
         let restored = unmasked_plan(&masked, |name| variables.get(name).cloned()).unwrap();
         assert_eq!(restored.as_ref().unwrap_or(&masked), plan);
         assert_eq!(masked_plan(&masked), masked);

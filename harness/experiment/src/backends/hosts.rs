@@ -51,7 +51,8 @@ impl RunStartInput<'_> {
     }
 
     fn pacing(&self) -> Option<Pacing> {
-        let (plan, timeout) = (self.plan, self.header.failure_timeout());
+        let plan = self.plan;
+        let timeout = self.header.failure_timeout();
         let speed = plan.speed.filter(|_| plan.shape().gains_by_speed());
         (speed.and_then(|speed| speed.pacing(timeout)))
             .filter(|it| plan.placement().allows_speed() || !it.is_auto)
@@ -176,7 +177,8 @@ pub fn check_start(plan: &Plan, header: &Header) -> Result<(), Error> {
         Placement::ListedMachines => {
             // A plan can be checked on a machine that has no keys.
             let mut settings = plan.ssh.clone();
-            (settings.identity, settings.known_hosts) = (None, None);
+            settings.identity = None;
+            settings.known_hosts = None;
             Fleet::check(
                 header.hosts.len(),
                 ssh::prepare_hosts(&settings)?.len(),
@@ -342,7 +344,9 @@ pub fn start_compose(launch: &RunStartInput) -> Result<StartedRun, Error> {
 /// Starts the copy of a compose project, without agents.
 pub fn start_project(launch: &RunStartInput) -> Result<StartedProject, Error> {
     let config = remote_config(launch, &launch.requirements())?;
-    let (settings, sidecars, tapped) = (&launch.plan.compose, &launch.plan.docker, launch.tapped_hosts());
+    let settings = &launch.plan.compose;
+    let sidecars = &launch.plan.docker;
+    let tapped = launch.tapped_hosts();
     let stand_in = outside::settings(launch.plan)?;
     let project = match launch.pacing() {
         Some(_) => RunningProject::start_paced(&config, settings, sidecars, &tapped, stand_in.as_ref())?,
@@ -372,7 +376,8 @@ pub fn start_pods(launch: &RunStartInput) -> Result<StartedRun, Error> {
 
 /// Starts a run in the running pods of a workload.
 fn attach_to_pods(launch: &RunStartInput) -> Result<StartedRun, Error> {
-    let (requirements, plan) = (launch.requirements(), launch.plan);
+    let requirements = launch.requirements();
+    let plan = launch.plan;
     let config = remote_config(launch, &requirements)?;
     let pods = kubernetes::attach::start(config, plan, signal_filter(plan)?)?;
     launch.deploy(Arc::new(pods), &requirements)

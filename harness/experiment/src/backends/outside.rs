@@ -12,7 +12,8 @@ fn failure(why: impl std::fmt::Display) -> Error {
 
 /// Returns the settings of the stand-in with a new authority, if the plan has outside names.
 pub(super) fn settings(plan: &Plan) -> Result<Option<Settings>, Error> {
-    let (deploy, names) = (&plan.deploy, plan.deploy.outside_names());
+    let deploy = &plan.deploy;
+    let names = plan.deploy.outside_names();
     if names.is_empty() {
         return Ok(None);
     }

@@ -49,7 +49,8 @@ impl Harness {
     /// Names the `splitbrain` binary, which matrices and runs outside the simulator need. By default, the harness reads
     /// the environment variable `SPLITBRAIN_BINARY`, and then searches `PATH`.
     pub fn with_binary(mut self, path: impl Into<PathBuf>) -> Harness {
-        (self.binary, self.binary_path) = (Binary::Named(path.into()), OnceLock::new());
+        self.binary = Binary::Named(path.into());
+        self.binary_path = OnceLock::new();
         self
     }
 

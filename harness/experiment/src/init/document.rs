@@ -38,7 +38,8 @@ impl Document {
     pub fn begin(&mut self, path: &[&str]) {
         self.path = path.iter().map(|it| it.to_string()).collect();
         self.tables += 1;
-        let (position, before) = (self.tables, std::mem::take(&mut self.comments) + "\n");
+        let position = self.tables;
+        let before = std::mem::take(&mut self.comments) + "\n";
         let table = self.table();
         table.set_implicit(false);
         table.set_position(Some(position));

@@ -162,7 +162,8 @@ mod tests {
                 probes: None,
             };
             let mut plan = Plan::new("candidate", Environment::Local);
-            (plan.nodes, plan.candidates) = (5, 4);
+            plan.nodes = 5;
+            plan.candidates = 4;
             plan.compose.attach = (!project.is_empty()).then(|| project.into());
             program.add_to(&plan).ok().map(|it| (it.nodes, it.candidates))
         };

@@ -74,10 +74,8 @@ impl Discovery {
     fn judged(mut finding: Finding, surveyed: &Plan, draft: &Plan, events: &[Event]) -> Discovery {
         let fault_free = verdict::fault_free_part(events, &finding.hosts);
         let judge = |finding| Discovery::new(finding, surveyed).with_verdict(draft, fault_free);
-        let (answers, fallbacks) = (
-            std::mem::take(&mut finding.answers),
-            std::mem::take(&mut finding.fallbacks),
-        );
+        let answers = std::mem::take(&mut finding.answers);
+        let fallbacks = std::mem::take(&mut finding.fallbacks);
         let mut best = judge(finding);
         if let Some(Judgement { summary, .. }) = best.verdict.as_ref().filter(|_| !best.is_complete())
             && let Some(mut other) = fallbacks.into_iter().map(judge).find(Discovery::is_complete)
@@ -91,7 +89,8 @@ impl Discovery {
     }
 
     fn with_verdict(mut self, draft: &Plan, fault_free: Option<&[Event]>) -> Discovery {
-        let (text, Finding { proven, hosts, .. }) = (self.plan_text(draft, Path::new("")), &self.finding);
+        let text = self.plan_text(draft, Path::new(""));
+        let Finding { proven, hosts, .. } = &self.finding;
         self.verdict = (proven.first().zip(fault_free))
             .and_then(|(found, fault_free)| verdict::judge(&text, found, hosts, fault_free));
         if let Some(verdict) = self.verdict.as_ref().filter(|it| it.validity == Validity::Invalid) {
@@ -196,7 +195,8 @@ impl Harness {
         };
         told.check().map_err(Error::usage_error)?;
         let mut runs = Runs::new(self, draft)?;
-        (runs.told, runs.show) = (told, show);
+        runs.told = told;
+        runs.show = show;
         let mut findings = match runs.survey() {
             Err(_) if runs.has_finished_replica && plan::drafted_shape(draft).is_none() => {
                 runs.remove();

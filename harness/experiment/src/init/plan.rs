@@ -20,7 +20,8 @@ fn has_candidates(draft: &Plan) -> bool {
 fn elector(deploy: &mut Deploy, is_server: bool, are_all_alike: bool) -> &mut DeployedProgram {
     // The commands of the draft then belong to whichever containers elect.
     if are_all_alike && is_server {
-        let (candidate, server) = (&mut deploy.candidate, deploy.server.get_or_insert_default());
+        let candidate = &mut deploy.candidate;
+        let server = deploy.server.get_or_insert_default();
         server.setup = server.setup.take().or(candidate.setup.take());
         server.ready = server.ready.take().or(candidate.ready.take());
         server.env.append(&mut candidate.env);
@@ -51,7 +52,8 @@ fn without_signal(draft: &Plan) -> Deploy {
             ..observe.clone()
         };
     }
-    (deploy.holders, deploy.client) = (None, None);
+    deploy.holders = None;
+    deploy.client = None;
     deploy.host_ports.clear();
     deploy
 }
@@ -75,15 +77,26 @@ pub(super) fn drafted_shape(draft: &Plan) -> Option<WorkShape> {
 /// Returns the keys of the draft, and those of `found` about which the draft says nothing.
 fn completed(drafted: Observe, mut found: Observe) -> Observe {
     if drafted.is_sampled() {
-        (found.elected, found.deposed, found.delay, found.idle) = (None, None, None, None);
+        found.elected = None;
+        found.deposed = None;
+        found.delay = None;
+        found.idle = None;
     }
     if drafted.is_sampled() || drafted.elected.is_some() {
-        (found.url, found.post, found.command, found.address) = (None, None, None, None);
-        (found.leader, found.epoch, found.interval, found.key) = (None, None, None, None);
+        found.url = None;
+        found.post = None;
+        found.command = None;
+        found.address = None;
+        found.leader = None;
+        found.epoch = None;
+        found.interval = None;
+        found.key = None;
         found.guessed &= drafted.elected.is_some() && drafted.deposed.is_none();
     }
     if drafted.work.is_some() || drafted.job.is_some() || drafted.writes.is_some() {
-        (found.work, found.job, found.writes) = (None, None, None);
+        found.work = None;
+        found.job = None;
+        found.writes = None;
         found.finished.take_if(|_| drafted.job.is_none());
     }
     // This key says that the work is the only source.
@@ -109,7 +122,9 @@ pub(super) fn survey(draft: &Plan) -> Plan {
         probes: (draft.deploy.programs()).find_map(|program| program.observe.as_ref()?.probes.clone()),
         ..Observe::default()
     });
-    (deploy.effects, deploy.workload, deploy.keys) = (None, None, None);
+    deploy.effects = None;
+    deploy.workload = None;
+    deploy.keys = None;
     if deploy.shape.take() == Some(WorkShape::Once) {
         deploy.candidate.command = staying_after(&deploy.candidate.command);
     }
@@ -147,7 +162,8 @@ impl Discovery {
             deploy.period = deploy.period.or(signal.way.as_ref().and_then(|way| way.period));
             deploy.client = self.client_url().map(|url| {
                 let mut client = Client::default();
-                (client.await_servers, client.url) = (url.contains("{name}").then_some(true), url);
+                client.await_servers = url.contains("{name}").then_some(true);
+                client.url = url;
                 client
             });
         }

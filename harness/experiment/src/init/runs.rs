@@ -131,10 +131,8 @@ impl<'a> Runs<'a> {
         // A pod gets only the containers that the planned faults need, and a container that they would remove is
         // refused. The run ends long before these faults.
         if plan.placement() == Placement::AttachedPods || plan.compose.attach.is_some() {
-            let (second, kinds) = (
-                Nanos::secs(1),
-                [FaultKind::Kill, FaultKind::Terminate, FaultKind::Pause],
-            );
+            let second = Nanos::secs(1);
+            let kinds = [FaultKind::Kill, FaultKind::Terminate, FaultKind::Pause];
             plan.script = kinds
                 .map(|kind| ScheduledFault::new(kind, plan.time_limit - second, second))
                 .into();
@@ -156,10 +154,8 @@ impl<'a> Runs<'a> {
     }
 
     fn members(&self, hosts: &[HostSpec]) -> Result<Vec<Member>, Error> {
-        let (containers, programs) = (
-            &self.surveyed.compose.containers,
-            compose_plan::programs(&self.surveyed)?,
-        );
+        let containers = &self.surveyed.compose.containers;
+        let programs = compose_plan::programs(&self.surveyed)?;
         let member = |host: &HostSpec| {
             let found = containers.iter().zip(&programs).find(|(it, _)| it.host == host.name);
             let (image, start) = found.map(|(_, program)| program.clone()).unwrap_or_default();
@@ -185,7 +181,8 @@ impl<'a> Runs<'a> {
         if self.surveyed.deploy.schedule.is_some() {
             return self.survey_ticks();
         }
-        let (harness, written) = (self.harness, self.surveyed.speed);
+        let harness = self.harness;
+        let written = self.surveyed.speed;
         if !is_automatic(written) || !self.surveyed.placement().allows_speed() || is_crowded() {
             return self.survey_at(written.filter(|_| !is_automatic(written)), None);
         }
@@ -211,10 +208,8 @@ impl<'a> Runs<'a> {
     fn survey_ticks(&mut self) -> Result<Vec<Finding>, Error> {
         let harness = self.harness;
         let experiment = harness.prepare(&self.surveyed.at_speed(Speed::REAL, None), RunOptions::default())?;
-        let (members, survey) = (
-            self.members(&experiment.header().hosts)?,
-            RefCell::new(TickSurvey::default()),
-        );
+        let members = self.members(&experiment.header().hosts)?;
+        let survey = RefCell::new(TickSurvey::default());
         harness.report(Progress::Discovering(
             "starting the hosts, and moving their clocks to three ticks",
         ));
@@ -229,8 +224,10 @@ impl<'a> Runs<'a> {
     fn survey_at(&mut self, speed: Option<Speed>, faster: Option<&Cell<Option<u32>>>) -> Result<Vec<Finding>, Error> {
         let plan = &self.surveyed;
         let paced = plan.at_speed(speed.unwrap_or(Speed::REAL), None);
-        let (harness, orders) = (self.harness, Orders::default());
-        let (began, lease) = (Instant::now(), Cell::new(faster.map(|_| ShortestLease::default())));
+        let harness = self.harness;
+        let orders = Orders::default();
+        let began = Instant::now();
+        let lease = Cell::new(faster.map(|_| ShortestLease::default()));
         let mut experiment = harness.prepare(&paced, RunOptions::default())?;
         experiment.orders = Some(orders.clone());
         let hosts = &experiment.header().hosts;
@@ -246,7 +243,8 @@ impl<'a> Runs<'a> {
             are_servers: !plan.deploy.has_candidates() && !plan.placement().has_containers_of_user(),
         };
         let inquiry = Inquiry::new(self.members(hosts)?, setting);
-        let ((events, received), (steps, taken)) = (channel(), channel());
+        let (events, received) = channel();
+        let (steps, taken) = channel();
         // An evaluation of many different lines can take longer than the hosts wait for the run.
         let reasoning = std::thread::spawn(move || reason(inquiry, &received, &steps));
         let lasting = self.patience * 10;

@@ -33,7 +33,8 @@ impl Discovery {
     pub fn plan_text(&self, draft: &Plan, folder: &Path) -> String {
         let plan_is_once = self.plan(draft).shape().is_once();
         let mut plan = with_relative_paths(self.plan(draft), folder);
-        let (timeout, has_faults) = (plan.deploy.failure_timeout.take(), has_own_faults(draft));
+        let timeout = plan.deploy.failure_timeout.take();
+        let has_faults = has_own_faults(draft);
         let role = if self.is_server { "server" } else { "candidate" };
         let mut top = changed_keys(&plan);
         let mut deploy = take_table(&mut top, "deploy");
@@ -185,7 +186,8 @@ impl Discovery {
 
     /// Says what speaks for the keys of `table`.
     fn evidence(&self, table: &Table) -> Vec<String> {
-        let (finding, mut lines) = (&self.finding, Vec::new());
+        let finding = &self.finding;
+        let mut lines = Vec::new();
         if let Some((best, others)) = finding.proven.split_first() {
             let name = best.describe();
             let is_complete = self.failover(FaultKind::Partition).is_some() || finding.bug.is_none();
@@ -225,7 +227,9 @@ impl Discovery {
 
     /// Says what `table` lacks.
     fn advice(&self, table: &Table) -> Vec<String> {
-        let (finding, has, mut lines) = (&self.finding, |key: &str| table.contains_key(key), Vec::new());
+        let finding = &self.finding;
+        let has = |key: &str| table.contains_key(key);
+        let mut lines = Vec::new();
         if !["work", "writes", "job"].into_iter().any(has) && self.client_url().is_none() {
             lines.push("These keys see no work, so a replica that works on after it has lost the lead passes.".into());
             lines
@@ -393,7 +397,8 @@ mod tests {
         };
         let plan = parse(&discovery.plan_text(&draft, Path::new("sub"))).unwrap();
         let mut expected = draft.deploy.candidate.clone();
-        (expected.observe, expected.files) = (Some(signal), vec!["a".into()]);
+        expected.observe = Some(signal);
+        expected.files = vec!["a".into()];
         assert_eq!((plan.candidates, plan.deploy.candidate), (4, expected));
         assert_eq!(plan.deploy.failure_timeout, Some(Nanos::secs(4)));
         assert!(plan.deploy.promises.is_empty());

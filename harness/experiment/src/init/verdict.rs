@@ -246,13 +246,12 @@ impl<'a> Transcript<'a> {
                 let Ok(observer) = Replay::new(&header.plan, self.now) else {
                     return;
                 };
-                let (asked, is_ready) = (None, false);
                 self.processes.insert(
                     *host,
                     Observed {
                         observer,
-                        asked,
-                        is_ready,
+                        asked: None,
+                        is_ready: false,
                     },
                 );
             }

@@ -286,11 +286,11 @@ mod tests {
             ("a-very-long-service-a", None),
             ("a-very-long-service-b", None),
         ] {
-            let (host, service, role) = (host_name(service, replica, &taken), service.into(), HostRole::Server);
+            let host = host_name(service, replica, &taken);
             taken.push(ComposeContainer {
                 host,
-                service,
-                role,
+                service: service.into(),
+                role: HostRole::Server,
                 container: None,
                 hostname: None,
             });

@@ -124,7 +124,9 @@ pub fn obstacle_to_standby_check(plan: &Plan, system: &dyn System) -> Option<&'s
 
 fn check_trigger(trigger: Trigger, plan: &Plan, system: &dyn System) -> Result<(), String> {
     let known = Vec::from_iter(system.triggers(plan).into_iter().map(|(trigger, _)| trigger.name()));
-    let (event, system, list) = (trigger.name(), &plan.system, known.join(", "));
+    let event = trigger.name();
+    let system = &plan.system;
+    let list = known.join(", ");
     match plan
         .fault_targets()
         .find(|target| target.needed_event() == Some(trigger))

@@ -46,9 +46,13 @@ fn observe_virtual_address(deploy: &mut Deploy) {
         && observe.outlives != Some(false)
         && observe.address.is_none()
     {
-        (observe.address, observe.elected, observe.deposed, observe.guessed) = (*address, None, None, false);
+        observe.address = *address;
+        observe.elected = None;
+        observe.deposed = None;
+        observe.guessed = false;
         if observe.work.is_none() && observe.job.is_none() {
-            (observe.log, observe.delay) = (None, None);
+            observe.log = None;
+            observe.delay = None;
         }
     }
 }

@@ -56,7 +56,8 @@ pub fn create(plan: &Plan, run: &Path) -> io::Result<Vec<Mount>> {
         return Ok(Vec::new());
     }
     fs::create_dir_all(run.join(HOSTS_FOLDER))?;
-    let (hosts, mut mounts) = (run.join(HOSTS_FOLDER).canonicalize()?, Vec::new());
+    let hosts = run.join(HOSTS_FOLDER).canonicalize()?;
+    let mut mounts = Vec::new();
     for (index, target) in plan.deploy.shared.iter().enumerate() {
         let source = hosts.join(format!(".shared-{}", index + 1));
         fs::create_dir(&source)?;

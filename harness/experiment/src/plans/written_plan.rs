@@ -21,8 +21,11 @@ pub struct WrittenPlan {
 impl WrittenPlan {
     /// Creates a plan from the keys of a file, and from the defaults of all others.
     pub fn new(file: Written, defaults: Plan) -> WrittenPlan {
-        let (plan, layers) = (file.clone().over(defaults), vec![file]);
-        WrittenPlan { plan, layers }
+        let plan = file.clone().over(defaults);
+        WrittenPlan {
+            plan,
+            layers: vec![file],
+        }
     }
 
     pub(crate) fn parse(text: &str) -> Result<WrittenPlan, Error> {

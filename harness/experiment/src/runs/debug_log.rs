@@ -32,8 +32,10 @@ pub fn write_debug_log(write: fn(&str)) {
 
 /// Returns the result of `work` with its log. `on_wait` receives each wait that lasts for another `interval`.
 pub(crate) fn capture<T>(interval: Duration, on_wait: Option<OnWait>, work: impl FnOnce() -> T) -> (T, String) {
-    let (lines, (send, waits)) = (Arc::new(Mutex::new(VecDeque::new())), channel());
-    let (kept, announce) = (Arc::clone(&lines), send.clone());
+    let lines = Arc::new(Mutex::new(VecDeque::new()));
+    let (send, waits) = channel();
+    let kept = Arc::clone(&lines);
+    let announce = send.clone();
     let keep = move |line: Line| {
         let mut lines = kept.lock().unwrap_or_else(PoisonError::into_inner);
         if lines.len() == MAX_LINES {
@@ -61,10 +63,14 @@ pub(crate) fn capture<T>(interval: Duration, on_wait: Option<OnWait>, work: impl
 }
 
 fn watch(waits: &Receiver<Option<String>>, interval: Duration, report: &dyn Fn(&str, Duration)) {
-    let (mut what, mut since) = (String::new(), Instant::now());
+    let mut what = String::new();
+    let mut since = Instant::now();
     loop {
         match waits.recv_timeout(interval) {
-            Ok(Some(next)) => (what, since) = (next, Instant::now()),
+            Ok(Some(next)) => {
+                what = next;
+                since = Instant::now();
+            }
             Err(RecvTimeoutError::Timeout) if what.is_empty() => {}
             Err(RecvTimeoutError::Timeout) => report(&what, since.elapsed()),
             Ok(None) | Err(RecvTimeoutError::Disconnected) => return,
@@ -122,7 +128,8 @@ impl<F: Fn(Line) + 'static> Layer<Registry> for Lines<F> {
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
         if is_ours(event.metadata()) {
-            let (seconds, source) = (self.began.elapsed().as_secs_f64(), event.metadata().target());
+            let seconds = self.began.elapsed().as_secs_f64();
+            let source = event.metadata().target();
             let mut line = Line {
                 text: format!("{seconds:8.3} s  {}:", source.trim_start_matches("splitbrain_")),
                 waits_for: None,

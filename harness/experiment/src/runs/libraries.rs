@@ -68,7 +68,9 @@ fn in_text(text: &[u8]) -> impl Iterator<Item = &'static str> {
 
 /// Links are not followed, and what cannot be read is left out.
 fn in_project(root: PathBuf) -> Vec<&'static str> {
-    let (mut folders, mut found, mut left) = (VecDeque::from([root]), Vec::new(), MAX_ENTRIES);
+    let mut folders = VecDeque::from([root]);
+    let mut found = Vec::new();
+    let mut left = MAX_ENTRIES;
     while let Some(folder) = folders.pop_front() {
         for entry in folder.read_dir().into_iter().flatten().flatten().take(left) {
             left -= 1;

@@ -86,7 +86,9 @@ impl MemoryLimit {
     }
 
     fn describe(&self) -> String {
-        let (name, megabytes, events) = (self.name, self.bytes >> 20, self.max_events);
+        let name = self.name;
+        let megabytes = self.bytes >> 20;
+        let events = self.max_events;
         format!("{name} ({megabytes} MB) allows only {events} events")
     }
 }

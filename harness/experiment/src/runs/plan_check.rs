@@ -50,7 +50,8 @@ fn check(registry: &Registry, plan: &Plan, system: &dyn System) -> Result<(), St
         .iter()
         .find(|op| !operations.contains(op) && !plan.deploy.has_clients())
     {
-        let (workload, operations) = (plan.workload.name(), operations.join(", "));
+        let workload = plan.workload.name();
+        let operations = operations.join(", ");
         return Err(format!(
             "{name} does not support the workload {workload}: it has no operation {op}, only {operations}"
         ));
@@ -204,7 +205,8 @@ fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result
         }
         let support = backend_for_environment(plan.environment).injection_support(kind);
         if let InjectionSupport::Unsupported(reason) = support {
-            let (fault, environment) = (kind.display_name(), plan.environment);
+            let fault = kind.display_name();
+            let environment = plan.environment;
             return Err(format!(
                 "the environment {environment} does not support a {fault}: {reason}"
             ));
@@ -212,7 +214,9 @@ fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result
         if let InjectionSupport::RequiresDiskLayer { reason, .. } = support
             && !system.manifest().supports_disk_faults
         {
-            let (fault, environment, name) = (kind.display_name(), plan.environment, &plan.system);
+            let fault = kind.display_name();
+            let environment = plan.environment;
+            let name = &plan.system;
             return Err(format!(
                 "{name} does not support a {fault} in the environment {environment}: {reason}"
             ));

@@ -35,6 +35,7 @@ pub fn restore_recorded_faults(plan: &mut Plan, plan_file: &Path) -> Result<bool
     let Some(script) = faults_that_seed_lost(history) else {
         return Ok(false);
     };
-    (plan.script, plan.faults) = (script, Default::default());
+    plan.script = script;
+    plan.faults = Default::default();
     Ok(true)
 }

@@ -30,7 +30,8 @@ pub fn traced_messages(
     until: Nanos,
     max: usize,
 ) -> Result<impl Iterator<Item = TracedMessage> + use<>, Error> {
-    let (header, plan) = (&history.header, &history.header.plan);
+    let header = &history.header;
+    let plan = &history.header.plan;
     let changed = || Error::usage_error("this version of splitbrain does not repeat the stored run: run it again");
     crate::plan_file::validate_plan(plan).map_err(Error::usage_error)?;
     let plan = &Plan {
@@ -55,7 +56,9 @@ pub fn traced_messages(
     };
     let mut world = create_simulator(protocol, plan, header, None);
     world.trace_messages(from..=to, max);
-    let (mut stored, differs, is_late) = (history.events.iter(), Cell::new(false), Cell::new(false));
+    let mut stored = history.events.iter();
+    let differs = Cell::new(false);
+    let is_late = Cell::new(false);
     let mut compare = |event: Event| {
         is_late.set(event.time > until);
         differs.set(differs.get() || (!is_late.get() && stored.next() != Some(&event)));
@@ -84,10 +87,8 @@ pub fn missing_votes(registry: &Registry, history: &History, verdicts: &[Verdict
         return None;
     }
     let protocol = registry.protocol(&header.plan.system)?;
-    let (decode, window) = (
-        protocol.definition().granted_vote?,
-        (anomaly.from - VOTING_TIME, anomaly.to),
-    );
+    let decode = protocol.definition().granted_vote?;
+    let window = (anomaly.from - VOTING_TIME, anomaly.to);
     let messages = traced_messages(registry, protocol, history, window, anomaly.to, MAX_VOTING_MESSAGES).ok()?;
     let vote = |message: TracedMessage| {
         Some(Vote {

@@ -116,7 +116,8 @@ impl Harness {
             let header = fault_inputs::without_later_promises(create_history_header(&plan, seed, system.as_ref()));
             let search = Search::new(&plan, &header, strategy);
             let Plan { script, faults, .. } = search.map_err(Error::usage_error)?.propose_next_plan();
-            (plan.script, plan.faults) = (script, faults);
+            plan.script = script;
+            plan.faults = faults;
         }
         let resolved = self.registry.resolve(plan)?;
         Ok(Experiment {
@@ -198,22 +199,22 @@ impl Experiment<'_> {
         is_cancelled: fn(&Cancellation) -> bool,
         is_finished: &dyn Fn(&Event) -> bool,
     ) -> Result<Run, Error> {
-        (self.reports_progress, self.is_cancelled) = (false, is_cancelled);
+        self.reports_progress = false;
+        self.is_cancelled = is_cancelled;
         self.run_in(store, is_finished)
     }
 
     /// Executes the plan, reports only its waits, and ends it when `is_finished` returns `true` for an event.
     pub(crate) fn run_until(mut self, store: &Path, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
-        (self.reports_progress, self.reports_waits) = (false, true);
+        self.reports_progress = false;
+        self.reports_waits = true;
         let folder = RunFolder::create(store, &self.resolved.plan.name)?;
         self.execute_until(&folder, is_finished)
     }
 
     fn run_in(self, store: &Path, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
-        let (folder, options) = (
-            RunFolder::create(store, &self.resolved.plan.name)?,
-            self.options.clone(),
-        );
+        let folder = RunFolder::create(store, &self.resolved.plan.name)?;
+        let options = self.options.clone();
         let run = self.execute_until(&folder, is_finished)?;
         if !options.keep_hosts && run.exit_code(&options.fail_on) == 0 {
             run.remove_host_disks();
@@ -262,7 +263,8 @@ impl Experiment<'_> {
     }
 
     fn execute_until(self, folder: &RunFolder, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
-        let (harness, secrets) = (self.harness, Secrets::from_plan(&self.resolved.plan));
+        let harness = self.harness;
+        let secrets = Secrets::from_plan(&self.resolved.plan);
         let report = |what: &str, elapsed| harness.report(Progress::Waiting { what, elapsed });
         let reports_waits =
             (self.reports_progress || self.reports_waits) && self.resolved.plan.placement() != Placement::Simulator;
@@ -280,7 +282,9 @@ impl Experiment<'_> {
         let Header { plan, seed, .. } = self.header();
         let system = plan.system_name();
         tracing::debug!(dir = %folder.dir.path.display(), "{system} in {}, seed {seed}", plan.environment);
-        let (harness, dir, was_cancelled) = (self.harness, &folder.dir, self.is_cancelled);
+        let harness = self.harness;
+        let dir = &folder.dir;
+        let was_cancelled = self.is_cancelled;
         let _active = dir.mark_as_active();
         let is_cancelled = || was_cancelled(&harness.cancellation);
         let started = watch_start(self.resolved.plan.environment, || {
@@ -291,15 +295,13 @@ impl Experiment<'_> {
             dir.remove(&folder.new_parents);
             if is_cancelled() { Error::interrupted() } else { error }
         })?;
-        let (
-            options,
-            ResolvedPlan {
-                plan,
-                system,
-                header,
-                mut nemesis,
-            },
-        ) = (self.options, self.resolved);
+        let options = self.options;
+        let ResolvedPlan {
+            plan,
+            system,
+            header,
+            mut nemesis,
+        } = self.resolved;
         let recording = Recording {
             plan: &plan,
             header: &header,
@@ -389,7 +391,8 @@ impl Recording<'_> {
             dir,
             ..
         } = *self;
-        let (seed, dir) = (header.seed, dir.path.as_path());
+        let seed = header.seed;
+        let dir = dir.path.as_path();
         (self.report)(Progress::RunStarted { plan, seed, dir });
         let operations = system.manifest().operations;
         let mut steps = RunSteps::new(header);

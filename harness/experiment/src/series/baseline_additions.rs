@@ -24,7 +24,8 @@ impl Harness {
             Baseline::default()
         };
         let count = |known: &Baseline| known.anomaly.len() + known.scenario.len();
-        let (before, mut text) = (count(&known), String::new());
+        let before = count(&known);
+        let mut text = String::new();
         for run in runs {
             let (rows, anomalies) = self.entries_of(run)?;
             for row in rows {
@@ -70,7 +71,8 @@ impl Harness {
     /// anomalies that no row has.
     fn entries_of(&self, path: &Path) -> Result<Entries, Error> {
         if let Some(search) = crate::series::scorecard::read_search(path)? {
-            let (outcome, rows) = (&search.outcome, search.scorecard.iter().flat_map(|card| &card.rows));
+            let outcome = &search.outcome;
+            let rows = search.scorecard.iter().flat_map(|card| &card.rows);
             let in_rows = BTreeSet::from_iter(rows.flat_map(|row| &row.anomalies));
             let groups = outcome.findings.iter().map(|finding| &finding.group);
             let anomalies = groups.filter(|it| !in_rows.contains(&it.kind.to_string())).map(|it| {

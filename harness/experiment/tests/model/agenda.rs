@@ -106,8 +106,11 @@ impl Agenda {
 
     /// Sends an event of the running process to the runner.
     pub fn report(&mut self, what: impl Into<UnsolicitedEvent>) {
-        let (host, what) = (name(self.process.host), what.into());
-        self.events.push_back(WorldEvent::EventReported { host, what });
+        let host = name(self.process.host);
+        self.events.push_back(WorldEvent::EventReported {
+            host,
+            what: what.into(),
+        });
     }
 
     /// Moves the time to the next task, or to `until`.

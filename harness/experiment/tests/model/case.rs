@@ -195,7 +195,8 @@ impl Case {
         let shape = dice.pick(&[OneLeader, OneLeader, OneLeader, Keys, Holders, Jobs]);
         let mistakes = Vec::from_iter(MISTAKES.iter().filter(|it| it.1.contains(&shape)).map(|it| it.0));
         let mistake = Some(dice.pick(&mistakes)).filter(|_| !dice.one_in(3));
-        let (lease, is_rare) = (Nanos::secs(dice.pick(&[2, 3, 3, 5, 8])), dice.one_in(4));
+        let lease = Nanos::secs(dice.pick(&[2, 3, 3, 5, 8]));
+        let is_rare = dice.one_in(4);
         let mut case = Case {
             seed,
             shape,
@@ -257,9 +258,12 @@ impl Case {
                 (Shape::Turns, dice.pick(&mistakes), dice.pick(OF_ALL))
             }
         };
-        (self.evidence.signal, self.evidence.work) = (None, Some(Work::Writes));
-        (self.replicas, self.pace) = (self.replicas.min(3), Nanos::millis(600));
-        (self.has_tokens, self.revokes) = (false, false);
+        self.evidence.signal = None;
+        self.evidence.work = Some(Work::Writes);
+        self.replicas = self.replicas.min(3);
+        self.pace = Nanos::millis(600);
+        self.has_tokens = false;
+        self.revokes = false;
         self.has_unrelated_fault &= self.shape == Shape::Turns;
         self
     }
@@ -271,8 +275,14 @@ impl Case {
     /// Some mistakes show in few scenarios, which chance would rarely pick.
     fn with_occasion(mut self) -> Case {
         match self.mistake {
-            Some(Mistake::CheckThenTake) => (self.scenario, self.patience) = ("lock-server-freezes", self.lease * 3),
-            Some(Mistake::SilentGrant) => (self.scenario, self.retry) = ("lock-server-forgets", self.lease),
+            Some(Mistake::CheckThenTake) => {
+                self.scenario = "lock-server-freezes";
+                self.patience = self.lease * 3;
+            }
+            Some(Mistake::SilentGrant) => {
+                self.scenario = "lock-server-forgets";
+                self.retry = self.lease;
+            }
             Some(Mistake::SessionLock) => self.scenario = "connection-goes-silent",
             Some(Mistake::TokenNotChecked) => self.scenario = "lock-server-forgets",
             Some(Mistake::WallClock) => self.scenario = "leader-clock-steps-back",

@@ -72,14 +72,13 @@ impl Oracle<'_> {
             ),
             "missed ticks" => {
                 // The ticks since the last job may still be on their way.
-                let (least, most) = (
-                    self.missed_ticks(|_| true),
-                    self.missed_ticks(|it| self.is_reported(it)),
-                );
+                let least = self.missed_ticks(|_| true);
+                let most = self.missed_ticks(|it| self.is_reported(it));
                 count(least.saturating_sub(3), most)
             }
             "longest time without a job" => {
-                let (least, most) = (self.gap(|_| true), self.gap(|it| self.is_prompt(it)));
+                let least = self.gap(|_| true);
+                let most = self.gap(|it| self.is_prompt(it));
                 // A gap before the first fault is no outage.
                 let is_usual = least <= case.pace + LAG;
                 seconds(if is_usual { Nanos::ZERO } else { least - LAG }, most + LAG)
@@ -91,7 +90,8 @@ impl Oracle<'_> {
     /// Returns the longest time for which the same replicas in the same roles were too many, and the time in which
     /// any were.
     fn overlap(&self, set: fn(&State) -> [Replicas; 3]) -> (Nanos, Nanos) {
-        let (mut unbroken, mut total) = (Nanos::ZERO, Nanos::ZERO);
+        let mut unbroken = Nanos::ZERO;
+        let mut total = Nanos::ZERO;
         for key in 0..self.case.keys() {
             let active = |state: &State| set(state)[key] & state.running;
             let is_crowded = |state: &State| active(state).count_ones() > self.case.holders();
@@ -110,7 +110,8 @@ impl Oracle<'_> {
 
     /// Returns the number of ticks from the first job to the end of the run for which no job ran.
     fn missed_ticks(&self, counts: impl Fn(&Done) -> bool) -> usize {
-        let (jobs, tick) = (self.jobs(counts), |time: Nanos| (time + MIDNIGHT).0 / self.case.pace.0);
+        let jobs = self.jobs(counts);
+        let tick = |time: Nanos| (time + MIDNIGHT).0 / self.case.pace.0;
         let first = self.truth.work.first().map_or(u64::MAX, |it| it.key);
         (first..=tick(self.truth.end))
             .filter(|it| !jobs.contains_key(it))

@@ -77,8 +77,12 @@ impl Worker {
             Input::Apply(_) => {
                 agenda.report(UnsolicitedEvent::StartCompleted { line: "serving".into() });
                 if let Some(when) = agenda.trigger.clone() {
-                    let (host, line) = (crate::agenda::name(agenda.process.host), "serving".into());
-                    agenda.events.push_back(WorldEvent::Logged { host, when, line });
+                    let host = crate::agenda::name(agenda.process.host);
+                    agenda.events.push_back(WorldEvent::Logged {
+                        host,
+                        when,
+                        line: "serving".into(),
+                    });
                 }
                 Some((Command::Release, lock))
             }
@@ -87,15 +91,17 @@ impl Worker {
 
     /// Takes the answer to a request for the lock. The lease counts from its sending.
     pub fn on_answer(&self, answer: Answer, sent: Nanos, agenda: &mut Agenda) {
-        let (case, now) = (agenda.case, agenda.now);
+        let case = agenda.case;
+        let now = agenda.now;
         match case.shape {
             _ if !matches!(answer, Answer::Yes(_)) || now > sent + case.share(50) => ask_again(agenda),
             Shape::Once if case.has(Mistake::ReadsBeforeLock) => after(agenda, TURN, Input::Apply(self.seen)),
             Shape::Once => after(agenda, TURN, Input::Apply(agenda.applied)),
             _ => {
-                let (key, text, during) = (None, "GET api.test".into(), Some((now - Nanos::millis(1), now)));
+                let key = None;
+                let text = "GET api.test".into();
                 let begin = TurnBegin {
-                    during,
+                    during: Some((now - Nanos::millis(1), now)),
                     ..TurnBegin::of_line(key, text)
                 };
                 agenda.report(UnsolicitedEvent::TurnBegan(Box::new(begin)));

@@ -68,13 +68,11 @@ impl Tally {
 
     fn check(&mut self, case: &Case, laboratory: &mut Laboratory, explains: bool) -> (Run, Judgement) {
         let run = laboratory.run(case);
-        let (oracle, said) = (
-            Oracle {
-                case,
-                truth: &run.truth,
-            },
-            run.judge(),
-        );
+        let oracle = Oracle {
+            case,
+            truth: &run.truth,
+        };
+        let said = run.judge();
         if explains {
             explain(oracle, &run, &said);
         }
@@ -98,7 +96,8 @@ impl Tally {
                 if !said.has_possible_causes {
                     self.count("findings without even a possible cause", case.seed);
                 }
-                let (shape, mistake) = (case.shape, case.mistake);
+                let shape = case.shape;
+                let mistake = case.mistake;
                 self.count(format!("findings without a cause: {shape:?} {mistake:?}"), case.seed);
             }
         }
@@ -106,7 +105,8 @@ impl Tally {
     }
 
     fn of(seeds: impl Iterator<Item = u64>, explains: bool) -> Tally {
-        let (mut tally, laboratory) = (Tally::default(), &mut Laboratory::new());
+        let mut tally = Tally::default();
+        let laboratory = &mut Laboratory::new();
         for case in seeds.map(Case::of) {
             let (run, said) = tally.check(&case, laboratory, explains);
             if let Some(twin) = case.with_other_evidence().filter(|_| case.seed % TWINS == 0) {
@@ -169,7 +169,8 @@ fn seeds() -> Range<u64> {
 
 #[test]
 fn verdicts_agree_with_the_truth() {
-    let (seeds, threads) = (seeds(), std::thread::available_parallelism().map_or(1, usize::from));
+    let seeds = seeds();
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let tally = std::thread::scope(|scope| {
         let explains = seeds.end - seeds.start == 1;
         let blocks = (0..threads as u64).map(|n| seeds.clone().filter(move |seed| seed / TWINS % threads as u64 == n));

@@ -118,7 +118,8 @@ impl Observer {
     }
 
     fn read(&mut self, line: Line, agenda: &mut Agenda) {
-        let (evidence, is_keyed) = (agenda.case.evidence, agenda.case.shape == Shape::Keys);
+        let evidence = agenda.case.evidence;
+        let is_keyed = agenda.case.shape == Shape::Keys;
         let text = |word: &str, key: usize| if is_keyed { format!("{word} {key}") } else { word.into() };
         match line {
             Line::Elected(key) if evidence.signal == Some(Signal::Lines) => {
@@ -147,9 +148,9 @@ impl Observer {
                 }
             }
             Line::Began(tick) => {
-                let (key, line) = (tick.to_string(), format!("began {tick}"));
+                let line = format!("began {tick}");
                 agenda.report(UnsolicitedEvent::Job {
-                    key,
+                    key: tick.to_string(),
                     line: line.clone(),
                 });
                 self.note_match(SignalKey::Work, &line, agenda);
@@ -171,8 +172,11 @@ impl Observer {
     fn note_match(&mut self, key: SignalKey, line: &str, agenda: &mut Agenda) {
         if !self.matched.contains(&key) {
             self.matched.push(key);
-            let (line, similarity) = (line.into(), None);
-            agenda.report(UnsolicitedEvent::Pattern { key, line, similarity });
+            agenda.report(UnsolicitedEvent::Pattern {
+                key,
+                line: line.into(),
+                similarity: None,
+            });
         }
     }
 
@@ -181,7 +185,9 @@ impl Observer {
         if self.key_reigns[key].is_some() == leads {
             return;
         }
-        let (epoch, token, is_keyed) = (Epoch::NONE, None, agenda.case.shape == Shape::Keys);
+        let epoch = Epoch::NONE;
+        let token = None;
+        let is_keyed = agenda.case.shape == Shape::Keys;
         if leads && !self.leads {
             self.reigns += 1;
             let reign = Reign(self.reigns);
@@ -191,7 +197,8 @@ impl Observer {
         let reign = Reign(self.all_key_reigns);
         let ended = std::mem::replace(&mut self.key_reigns[key], leads.then_some(reign));
         if is_keyed {
-            let (key, why) = (key.to_string(), why.into());
+            let key = key.to_string();
+            let why = why.into();
             agenda.report(match ended {
                 Some(reign) => UnsolicitedEvent::KeyDeposed { key, reign, why },
                 None => UnsolicitedEvent::KeyElected {
@@ -204,8 +211,10 @@ impl Observer {
         }
         self.leads = self.key_reigns.iter().any(Option::is_some);
         if !self.leads {
-            let (reign, why) = (Reign(self.reigns), why.into());
-            agenda.report(UnsolicitedEvent::Deposed { reign, why });
+            agenda.report(UnsolicitedEvent::Deposed {
+                reign: Reign(self.reigns),
+                why: why.into(),
+            });
         }
     }
 

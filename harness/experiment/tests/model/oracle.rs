@@ -57,9 +57,12 @@ impl Oracle<'_> {
                 .filter(|(_, is_shown)| *is_shown);
             return shown.map(|(harm, _)| harm).collect();
         }
-        let (Oracle { case, truth }, evidence) = (*self, self.case.evidence);
-        let (shows_work, shows_leaders) = (evidence.work.is_some(), evidence.signal.is_some());
-        let (has_witness, has_leaders) = (self.has_witness(), case.shape != Shape::Jobs);
+        let Oracle { case, truth } = *self;
+        let evidence = self.case.evidence;
+        let shows_work = evidence.work.is_some();
+        let shows_leaders = evidence.signal.is_some();
+        let has_witness = self.has_witness();
+        let has_leaders = case.shape != Shape::Jobs;
         // A run must end at some time. What begins in its last moments, it cannot see.
         let is_in_time = |span: &Span| span.from + case.pace + LAG * 2 < truth.end;
         let crowds = |set: fn(&State) -> [Replicas; 3]| Vec::from_iter(self.crowds(set).into_iter().filter(is_in_time));
@@ -199,7 +202,8 @@ impl Oracle<'_> {
             let is_unlocked = |state: &State| leads(state) && state.holding[key] == 0;
             self.truth.spans(leads).iter().any(|reign| {
                 self.truth.spans(is_unlocked).iter().any(|gap| {
-                    let (before, after) = (self.truth.before(gap.from), self.truth.at(gap.to));
+                    let before = self.truth.before(gap.from);
+                    let after = self.truth.at(gap.to);
                     let is_watched = before.connected != 0 && before.holding[key] == leader;
                     // A leader has a lease and a second to notice.
                     let is_late = gap.to + self.case.lease + Nanos::secs(1) + LAG < reign.to;

@@ -93,12 +93,14 @@ fn clock(agenda: &Agenda) -> Nanos {
 impl Program {
     /// `before` is the state in which the previous process of the host has ended.
     pub fn boot(before: &Program, agenda: &mut Agenda) -> Program {
-        let (mut program, case) = (Program::default(), agenda.case);
+        let mut program = Program::default();
+        let case = agenda.case;
         if case.is_leaderless() {
             Worker::boot(agenda);
             return program;
         } else if case.shape == Shape::Jobs {
-            (program.tick, program.seats[0].works) = (agenda.wall_clock().0 / case.pace.0, true);
+            program.tick = agenda.wall_clock().0 / case.pace.0;
+            program.seats[0].works = true;
             program.await_tick(agenda);
             return program;
         }
@@ -184,7 +186,8 @@ impl Program {
                 _ => Some(case.lease),
             },
         };
-        let (sent, error) = (clock(agenda), Input::Answer(request.id, Answer::Error));
+        let sent = clock(agenda);
+        let error = Input::Answer(request.id, Answer::Error);
         self.pending.push(Pending { key, request, sent });
         if case.has(NoReconnect) && self.has_failed {
             return after(agenda, Nanos::millis(1), error);
@@ -207,7 +210,8 @@ impl Program {
     }
 
     fn on_answer(&mut self, Pending { key, request, sent }: Pending, answer: Answer, agenda: &mut Agenda) {
-        let (case, Request { command, lock, .. }) = (agenda.case, request);
+        let case = agenda.case;
+        let Request { command, lock, .. } = request;
         if answer == Answer::Error {
             self.has_failed = true;
             self.connection = self.connection.max(request.connection + 1);
@@ -232,7 +236,8 @@ impl Program {
                 return self.send(key, Command::Overwrite, lock, agenda);
             }
             (_, Answer::Yes(token)) => {
-                (self.seats[key].lock, self.seats[key].token) = (Some(lock), token);
+                self.seats[key].lock = Some(lock);
+                self.seats[key].token = token;
                 let deadline = match case.mistake {
                     Some(NoRenewal | RenewalEnds | NeverNotices | NoTimeout | NoDeadline | SessionLock) => Nanos::MAX,
                     Some(NoticesLate) => sent + case.share(190),
@@ -264,13 +269,15 @@ impl Program {
 
     /// Sets the deadline, and begins or ends the reign and the work.
     fn lead_until(&mut self, key: usize, deadline: Nanos, agenda: &mut Agenda) {
-        let (case, seat) = (agenda.case, &mut self.seats[key]);
+        let case = agenda.case;
+        let seat = &mut self.seats[key];
         let leads = clock(agenda) < deadline;
         if leads != seat.leads {
             log(agenda, if leads { Line::Elected(key) } else { Line::Deposed(key) });
             seat.has_retired |= !leads && case.has(NeverCampaignsAgain);
         }
-        (seat.leads, seat.deadline) = (leads, deadline);
+        seat.leads = leads;
+        seat.deadline = deadline;
         seat.works = match case.mistake {
             Some(WorksWithoutLock) => !self.is_stopping,
             Some(WorksAfterLoss) => leads || (seat.works && !self.is_stopping),

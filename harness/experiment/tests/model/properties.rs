@@ -27,11 +27,10 @@ pub struct Breach {
 }
 
 fn breach(property: Property, subject: impl ToString, detail: impl ToString) -> Breach {
-    let (subject, detail) = (subject.to_string(), detail.to_string());
     Breach {
         property,
-        subject,
-        detail,
+        subject: subject.to_string(),
+        detail: detail.to_string(),
     }
 }
 
@@ -72,11 +71,12 @@ fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
     if case.is_leaderless() {
         return case.mistake.is_some() && oracle.has_happened_without_leader(violation);
     }
-    let (has_repetition, meets) = (oracle.repeated_jobs(|_| true) > 0, |spans: Vec<Span>| {
+    let has_repetition = oracle.repeated_jobs(|_| true) > 0;
+    let meets = |spans: Vec<Span>| {
         spans
             .iter()
             .any(|span| span.from <= violation.to && violation.from <= span.to + case.lease)
-    });
+    };
     let is_vacant = |set| longest(oracle.vacancies(set)) >= Nanos::secs(10);
     let has_rivals = || meets(oracle.crowds(|state| state.leading));
     let trespasses = |key: usize| {
@@ -136,7 +136,8 @@ pub fn of_unrelated_fault(case: &Case, run: &Run, said: &Judgement) -> Option<Br
         let verdicts = notable.map(|it| format!("{} {:?}", it.checker, it.validity));
         BTreeSet::from_iter(verdicts.chain(said.cause_names().into_iter().map(String::from)))
     };
-    let (with, without) = (outline(said), outline(&plain));
+    let with = outline(said);
+    let without = outline(&plain);
     let changed = with.symmetric_difference(&without).next()?;
     let detail = format!("{with:?} with the fault, and {without:?} without it");
     Some(breach(Property::UnrelatedFaultChangesNothing, changed, detail))

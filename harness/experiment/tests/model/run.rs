@@ -56,13 +56,17 @@ impl Laboratory {
             (Header::clone(&header), system.manifest().operations)
         });
         let mut header = header.clone();
-        (header.seed, header.plan.seed) = (case.seed, Some(case.seed));
-        let (script, phase) = (&mut header.plan.script, case.share(case.seed % 34));
+        header.seed = case.seed;
+        header.plan.seed = Some(case.seed);
+        let script = &mut header.plan.script;
+        let phase = case.share(case.seed % 34);
         for fault in script.iter_mut() {
-            (fault.at, fault.lasting) = (fault.at + phase, Nanos(fault.lasting.0 / 100 * case.stretch));
+            fault.at = fault.at + phase;
+            fault.lasting = Nanos(fault.lasting.0 / 100 * case.stretch);
         }
         if let Some(first) = script.first().filter(|_| case.has_unrelated_fault) {
-            let (at, lasting) = (first.at + Nanos::millis(50), first.lasting);
+            let at = first.at + Nanos::millis(50);
+            let lasting = first.lasting;
             let fault: ScheduledFault = toml::from_str(UNRELATED_FAULT).unwrap();
             let position = script.partition_point(|it| it.episode == fault.episode);
             script.insert(position, ScheduledFault { at, lasting, ..fault });
@@ -83,7 +87,8 @@ impl Laboratory {
 
 impl Run {
     pub fn judge(&self) -> Judgement {
-        let (header, events) = (&self.header, &self.events);
+        let header = &self.header;
+        let events = &self.events;
         let mut judge = splitbrain_elections::Judge::new(header.clone());
         events.iter().for_each(|event| judge.process_event(event));
         let verdicts = judge.finish();
@@ -112,7 +117,8 @@ impl Run {
             }
             _ => None,
         })?;
-        let (mut header, mut events) = (self.header.clone(), self.events.clone());
+        let mut header = self.header.clone();
+        let mut events = self.events.clone();
         (header.plan.script).retain(|fault| fault.cut().is_none_or(|links| links.len() > 1));
         events.retain(|event| match &event.body {
             Body::Fault(step) | Body::Verify(step) | Body::Heal(step) => step.fault != unrelated,

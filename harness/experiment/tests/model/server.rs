@@ -157,7 +157,9 @@ impl Server {
     }
 
     fn execute(&mut self, request: Request, agenda: &mut Agenda) -> Answer {
-        let (Request { from, lock: id, .. }, case, now) = (request, agenda.case, clock(agenda));
+        let Request { from, lock: id, .. } = request;
+        let case = agenda.case;
+        let now = clock(agenda);
         let held = self.locks.get(&id).copied();
         let is_own = held.is_some_and(|lock| lock.holder == from);
         match (request.command, held) {

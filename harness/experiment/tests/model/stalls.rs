@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 #[test]
 fn slowness_explains_no_finding_that_counts_at_any_speed() {
-    let (mut laboratory, mut misjudged, mut shown) = (Laboratory::new(), 0, BTreeSet::new());
+    let mut laboratory = Laboratory::new();
+    let mut misjudged = 0;
+    let mut shown = BTreeSet::new();
     for case in (0..6000)
         .map(Case::of)
         .filter(|it| it.seed < 400 || it.has(Mistake::NoExpiry))
@@ -15,7 +17,8 @@ fn slowness_explains_no_finding_that_counts_at_any_speed() {
         let percents: &[u64] = if case.mistake.is_some() { &[5] } else { &[24, 120, 400] };
         for percent in percents {
             let run = laboratory.run_with_stalls(&case, Nanos(case.lease.0 / 100 * percent));
-            let (said, header) = (run.judge(), &run.header);
+            let said = run.judge();
+            let header = &run.header;
             let proven = proven_at_any_speed(&header, &run.events, &said.verdicts);
             assert!(
                 case.mistake.is_some() || proven.is_empty(),

@@ -81,7 +81,8 @@ impl Truth {
 
     /// Returns the times in which a condition holds without a break, as far as they begin during the run.
     pub fn spans(&self, holds: impl Fn(&State) -> bool) -> Vec<Span> {
-        let (mut spans, mut open) = (Vec::new(), None);
+        let mut spans = Vec::new();
+        let mut open = None;
         for (time, state) in &self.states {
             match (holds(state), open) {
                 (true, None) => open = Some(*time),

@@ -86,7 +86,8 @@ impl Cluster {
 
     fn with_epilogue(mut self) -> Truth {
         let end = self.agenda.now;
-        (self.truth.end, self.truth.forgotten) = (end, self.server.forgotten);
+        self.truth.end = end;
+        self.truth.forgotten = self.server.forgotten;
         while let Some(task) = self.agenda.next(end + EPILOGUE) {
             use server::Input::{Heartbeat, Publish};
             let observes = matches!(
@@ -116,7 +117,10 @@ impl Cluster {
             return;
         }
         own.incarnation += 1;
-        (own.is_up, own.has_booted, own.has_exited, own.broken) = (true, false, false, None);
+        own.is_up = true;
+        own.has_booted = false;
+        own.has_exited = false;
+        own.broken = None;
         let incarnation = own.incarnation;
         self.agenda.events.push_back(WorldEvent::Started {
             host: name(host),
@@ -144,8 +148,12 @@ impl Cluster {
                 self.hosts[host].has_exited = true;
                 self.close_connection(host);
                 self.tell(host, self.agenda.case.line_lag, Step::Observer(observer::Input::Exited));
-                let (host, how, crash) = (name(host), "program: exit status 0".into(), true);
-                let event = Box::new(WorldEvent::Exited { host, how, crash });
+                let host = name(host);
+                let event = Box::new(WorldEvent::Exited {
+                    host,
+                    how: "program: exit status 0".into(),
+                    crash: true,
+                });
                 self.agenda.add(Nanos::millis(100), Task::Emit(event));
             }
             Task::Act(id, action) => {
@@ -160,13 +168,15 @@ impl Cluster {
     }
 
     fn run(&mut self, process: Process, step: Step) {
-        let (host, agenda) = (&mut self.hosts[process.host], &mut self.agenda);
+        let host = &mut self.hosts[process.host];
+        let agenda = &mut self.agenda;
         if !host.is_up || host.incarnation != process.incarnation {
             return;
         } else if let Some(waiting) = &mut host.paused {
             return waiting.push(step);
         }
-        (agenda.process, agenda.skew) = (process, host.skew);
+        agenda.process = process;
+        agenda.skew = host.skew;
         let cycle = self.stall.0 * (2 + process.host as u64) + agenda.case.lease.0 / 3;
         let stalls_for = self.stall.0.saturating_sub(agenda.now.0 % cycle);
         if self.has_left_setup && stalls_for > 0 && matches!(step, Step::Program(_)) {
@@ -178,7 +188,10 @@ impl Cluster {
                 agenda.report(UnsolicitedEvent::Ready);
                 match process.host {
                     SERVER => self.server.boot(agenda),
-                    _ => (host.program, host.observer) = (Program::boot(&host.program, agenda), Observer::boot(agenda)),
+                    _ => {
+                        host.program = Program::boot(&host.program, agenda);
+                        host.observer = Observer::boot(agenda);
+                    }
                 }
             }
             _ if !host.has_booted => agenda.after(Nanos::millis(50), step),
@@ -191,7 +204,8 @@ impl Cluster {
 
     /// Carries a request or an answer as TCP would.
     fn transmit(&mut self, request: Request, answer: Option<Answer>, backoff: Nanos) {
-        let (client, host) = (request.from.host, &self.hosts[request.from.host]);
+        let client = request.from.host;
+        let host = &self.hosts[request.from.host];
         let link = if answer.is_some() {
             self.links[SERVER][client]
         } else {
@@ -220,7 +234,8 @@ impl Cluster {
 
     /// The resource is an outside service, which each replica always reaches. It refuses an old token.
     fn take_effect(&mut self, host: usize, Unit { key, token }: Unit) {
-        let (case, time) = (self.agenda.case, self.agenda.now);
+        let case = self.agenda.case;
+        let time = self.agenda.now;
         let is_accepted = !case.has_tokens || case.has(Mistake::TokenNotChecked) || token >= self.highest_token;
         self.highest_token = self.highest_token.max(token);
         self.truth
@@ -241,8 +256,11 @@ impl Cluster {
             "token": case.has_tokens.then_some(token),
         }))
         .unwrap();
-        let (host, what) = (name(host), UnsolicitedEvent::Wrote(Box::new(write)).into());
-        let event = Box::new(WorldEvent::EventReported { host, what });
+        let host = name(host);
+        let event = Box::new(WorldEvent::EventReported {
+            host,
+            what: UnsolicitedEvent::Wrote(Box::new(write)).into(),
+        });
         // The tap reports in batches.
         self.agenda.add(
             Nanos::millis(55) - Nanos(time.0 % Nanos::millis(50).0),
@@ -277,7 +295,8 @@ impl Cluster {
             }
             Action::Verify { .. } => {}
             Action::Kill { .. } => {
-                (own.is_up, own.paused) = (false, None);
+                own.is_up = false;
+                own.paused = None;
                 self.close_connection(host);
                 // The clients of a server notice its end.
                 for client in self.hosts.iter_mut().filter(|_| host == SERVER) {
@@ -314,9 +333,11 @@ impl Cluster {
     }
 
     fn state(&self) -> State {
-        let (case, mut state) = (&self.agenda.case, State::default());
+        let case = &self.agenda.case;
+        let mut state = State::default();
         for (index, host) in self.hosts[..case.replicas].iter().enumerate() {
-            let (bit, links) = (1 << index, [self.links[index][SERVER], self.links[SERVER][index]]);
+            let bit = 1 << index;
+            let links = [self.links[index][SERVER], self.links[SERVER][index]];
             let is_alive = host.is_up && host.has_booted && !host.has_exited;
             let is_cut = links[0].is_blocked || links[1].is_blocked || host.gets_errors;
             let is_silent = host.broken == Some((host.program.connection, ConnectionMode::Blackhole));

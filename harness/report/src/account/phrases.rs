@@ -94,7 +94,8 @@ fn action(action: &Action, targets: &[Name]) -> Option<String> {
     let hosts = Some(action.hosts())
         .filter(|hosts| !hosts.is_empty())
         .unwrap_or(targets);
-    let (list, were) = (names(hosts), were(hosts));
+    let list = names(hosts);
+    let were = were(hosts);
     Some(match action {
         Action::Kill { unsynced, .. } => match unsynced {
             UnsyncedWrites::Kept => format!("{were} killed."),
@@ -130,7 +131,8 @@ fn action(action: &Action, targets: &[Name]) -> Option<String> {
 }
 
 fn impaired(impairment: &Impairment, hosts: &[Name]) -> Option<String> {
-    let (list, were) = (names(hosts), were(hosts));
+    let list = names(hosts);
+    let were = were(hosts);
     Some(match impairment {
         // These faults have phrases of their own, which name the lock or the request.
         Impairment::Revoke | Impairment::Write(_) | Impairment::Step(_) => return None,

@@ -18,7 +18,8 @@ fn told(made: &Synthetic, votes: &[Vote]) -> Vec<Step> {
         partial_line_bytes: 0,
         facts: &Default::default(),
     };
-    let (timeline, mut logs) = (Timeline::of(run.header, run.events), Logs::new(&run));
+    let timeline = Timeline::of(run.header, run.events);
+    let mut logs = Logs::new(&run);
     logs.add_votes(votes.iter().copied());
     let findings = group_anomalies(&made.header.promises, &made.verdicts);
     Narrator::new(&run, &timeline, &logs).account(&findings[0]).steps
@@ -110,13 +111,14 @@ fn each_impairment_has_a_sentence_unless_it_had_no_effect() {
             "A command injected a fault on n1: touch x",
         ),
     ] {
-        let (kind, hosts, impairment) = (impairment.kind(), vec![host(1)], Box::new(impairment));
+        let kind = impairment.kind();
+        let hosts = vec![host(1)];
         let mut step = fault(
             kind,
             Action::Impair {
                 hosts,
                 fault: 1,
-                impairment,
+                impairment: Box::new(impairment),
             },
         );
         assert_eq!(phrases::injection(&step), expected);

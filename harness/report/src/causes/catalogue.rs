@@ -177,7 +177,8 @@ impl Cause {
             source,
             ..
         } = self;
-        let (marks, remedy) = ("#".repeat(level), terms.fill(&self.remedy, None));
+        let marks = "#".repeat(level);
+        let remedy = terms.fill(&self.remedy, None);
         let (kind, before, after) = match self.kind {
             CauseKind::Limit => (" This is a limit, and not a bug.", "Unprotected", "Protected"),
             _ => ("", "Wrong", "Right"),

@@ -13,7 +13,8 @@ pub(super) fn clue(run: &Run, found: &NumberedAnomaly) -> Option<Clue> {
         .evidence
         .iter()
         .filter_map(|index| run.events.get(*index as usize)?.write());
-    let ((other, first), (host, second)) = (writes.next()?, writes.next()?);
+    let (other, first) = writes.next()?;
+    let (host, second) = writes.next()?;
     let (fact, detail) = match (fault, second.token.zip(first.token)) {
         (WriteFault::LostAnswer, _) => (Fact::RetryAccepted, second.kind.clone()),
         (WriteFault::Late, Some((old, new))) if old <= new => {

@@ -102,7 +102,8 @@ impl Fault {
 impl<'a> Course<'a> {
     /// `events` and `reigns` are those of the run, or of one key.
     pub fn new(run: &'a Run<'a>, grants: &'a GrantLog, events: &[Event], reigns: &[ReignInterval]) -> Course<'a> {
-        let (plan, hosts) = (&run.header.plan, &run.header.hosts);
+        let plan = &run.header.plan;
+        let hosts = &run.header.hosts;
         let mut servers = Vec::from_iter(hosts.iter().filter(|it| it.is_replica()).map(|it| it.name));
         if let Some(receiver) = plan.receiver(hosts) {
             // Replicas that send their work to a receiver may elect among themselves, so a lock server needs a sign.
@@ -232,7 +233,8 @@ impl<'a> Course<'a> {
     /// Returns `true` if the leader is a program that holds a lock of separate servers, or in a shared folder. The role
     /// of a database, and one that a command reads from the machine, are not such a lock.
     pub fn has_lock(&self) -> bool {
-        let (deploy, hosts) = (&self.plan.deploy, &self.run.header.hosts);
+        let deploy = &self.plan.deploy;
+        let hosts = &self.run.header.hosts;
         let judges_writes = |it: &splitbrain_core::Verdict| it.checker == Guarantee::DurableWrites.name();
         let has_servers = hosts.iter().any(|host| host.role == HostRole::Candidate) && !self.servers.is_empty();
         (has_servers || !deploy.shared.is_empty())
@@ -257,7 +259,8 @@ impl<'a> Course<'a> {
     /// Returns how long two reigns overlapped while both hosts ran, as the checkers have stated it. They list only the
     /// most important overlaps, so the others are measured here.
     pub fn overlap(&self, a: &Reign, b: &Reign) -> Nanos {
-        let (from, to) = (a.from.max(b.from), a.until.min(b.until));
+        let from = a.from.max(b.from);
+        let to = a.until.min(b.until);
         let is_own = |it: &&Anomaly| {
             it.hosts.len() == 2 && it.hosts.contains(&a.host) && it.hosts.contains(&b.host) && it.from == from
         };

@@ -11,7 +11,8 @@ const LABEL: usize = 10;
 /// Formats a labelled paragraph for the terminal.
 pub fn labelled(label: &str, text: &str, width: usize) -> String {
     let lines = wrap(&truncate_text(text, MAX_TEXT), width.saturating_sub(LABEL));
-    let (label, indent) = (format!("  {label}:"), format!("\n{:LABEL$}", ""));
+    let label = format!("  {label}:");
+    let indent = format!("\n{:LABEL$}", "");
     format!("{label:LABEL$}{}\n", lines.replace('\n', &indent))
 }
 
@@ -68,7 +69,8 @@ impl Diagnosis {
         let items = [("seen", &self.evidence), (self.remedy_label(), &self.remedy)].into_iter();
         let items = items.chain(self.settings.iter().map(|setting| ("with", setting)));
         let item = |(label, text): (&str, &String)| format!("- **{label}:** {}\n", escape(&text.replace('`', "")));
-        let (headline, items) = (escape(&self.headline()), String::from_iter(items.map(item)));
+        let headline = escape(&self.headline());
+        let items = String::from_iter(items.map(item));
         format!("### {headline}\n\n{items}- **more:** {}\n", escape(&self.manual()))
     }
 

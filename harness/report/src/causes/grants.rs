@@ -47,7 +47,8 @@ pub(super) fn lease(course: &Course) -> Option<Nanos> {
         Some(renewed.filter(|ttl| *ttl * 4 < granted * 3).unwrap_or(granted))
     };
     let times = holds(course).filter_map(first);
-    let (least, most) = (times.clone().min()?, times.max()?);
+    let least = times.clone().min()?;
+    let most = times.max()?;
     (most - least <= Nanos(most.0 / 4)).then_some(most)
 }
 
@@ -66,7 +67,9 @@ pub(super) fn of_request(course: &Course, guarantee: Guarantee, anomaly: &Anomal
         _ => None,
     };
     let events = Vec::from_iter(anomaly.evidence.iter().filter_map(event));
-    let ((_, first), (index, last), host) = (events.first()?, events.last()?, *anomaly.hosts.first()?);
+    let (_, first) = events.first()?;
+    let (index, last) = events.last()?;
+    let host = *anomaly.hosts.first()?;
     let clue = match guarantee {
         Guarantee::LockOwner => foreign_request(course, anomaly, *index, last)?,
         Guarantee::LockExpiry if last.permanent => Clue::new(Fact::GrantedWithoutExpiry, host),
@@ -100,8 +103,10 @@ fn foreign_request(course: &Course, anomaly: &Anomaly, index: u64, event: &LockE
 
 /// Returns a clue if the process of `claim` has never had any lock, while `other` had one.
 pub(super) fn without_grant(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
-    let (from, to) = (claim.from.max(other.from), claim.until.min(other.until));
-    let (started, mut grants) = (course.start_of(claim.host, claim.from), course.grants.grants().iter());
+    let from = claim.from.max(other.from);
+    let to = claim.until.min(other.until);
+    let started = course.start_of(claim.host, claim.from);
+    let mut grants = course.grants.grants().iter();
     let may_be_own = |grant: &Grant| {
         grant.holder.is_none_or(|it| it == claim.host) && grant.until() >= started && began(grant) <= from + NEAR
     };
@@ -156,7 +161,8 @@ pub(super) fn all_expire(course: &Course) -> bool {
 
 /// Returns `true` if the servers showed the election lock as free for the notice time before `time`.
 pub(super) fn was_free(course: &Course, time: Nanos) -> bool {
-    let (from, to) = (time - course.notice(), time - SLACK);
+    let from = time - course.notice();
+    let to = time - SLACK;
     let is_outside = |hold: &Hold| hold.grant.until() < from || to < began(hold.grant);
     !course.locks.is_empty() && holds(course).all(is_outside) && was_watched(course, from, to)
 }
@@ -184,7 +190,8 @@ pub(super) fn lasting_hold<'a>(course: &'a Course, time: Nanos) -> Option<&'a Ho
 pub(super) fn silent_session(course: &Course, time: Nanos) -> Option<Clue> {
     let Hold { grant, holder } = *lasting_hold(course, time)?;
     let server = course.grants.witnesses().get(&grant.server)?.last.server;
-    let (holder, from) = (holder?, time - course.notice());
+    let holder = holder?;
+    let from = time - course.notice();
     let [(Effect::Silence | Effect::Paused | Effect::DeadConnections, fault)] = course.hits(holder, from, from)[..]
     else {
         return None;
@@ -205,7 +212,8 @@ pub(super) fn idle_holder(course: &Course, time: Nanos) -> Option<Clue> {
         .chain(course.jobs.iter().map(|job| &job.from));
     let last = *work.filter(|at| **at < time - SLACK).max()?;
     holds(course).find_map(|hold| {
-        let (holder, from) = (hold.holder?, last.max(hold.grant.from().time));
+        let holder = hold.holder?;
+        let from = last.max(hold.grant.from().time);
         let renewed = renewals(hold.grant).rfind(|at| *at <= time)?;
         let is_idle = from + course.notice() <= renewed && time <= renewed + course.lease;
         let lines = course.work.get(&holder).into_iter().flatten().copied();

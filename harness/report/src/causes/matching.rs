@@ -57,8 +57,10 @@ pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
     let has = |fact: &Fact| all.iter().any(|(_, clue)| clue.fact == *fact);
     let holds = |rule: &&Rule| rule.needs.iter().all(has) && !rule.unless.iter().any(has);
     let has_only_limits = |run| of_run(run).all(|(_, clue)| !clue.is_harm || goes_with_limit(clue.fact));
-    let (mut free, mut causes) = (all.clone(), Vec::new());
-    let (mut shown, mut explained) = (Vec::<&Cause>::new(), Vec::new());
+    let mut free = all.clone();
+    let mut causes = Vec::new();
+    let mut shown = Vec::<&Cause>::new();
+    let mut explained = Vec::new();
     for cause in &CATALOGUE.causes {
         let is_decisive = |(run, clue): &Found| {
             (cause.kind != CauseKind::Limit || has_only_limits(*run)) && !shown.iter().any(|it| it.produces(clue))

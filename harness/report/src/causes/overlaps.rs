@@ -76,7 +76,8 @@ fn retransmission(course: &Course, old: &Reign, new: &Reign, clue: &Clue) -> Opt
 fn unelected_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue> {
     let times = course.work.get(&host)?.iter().copied();
     let mut times = times.filter(|at| (anomaly.from..=anomaly.to).contains(at));
-    let (from, until) = (times.next()?, times.next_back()?);
+    let from = times.next()?;
+    let until = times.next_back()?;
     let work = Reign {
         host,
         from,
@@ -89,7 +90,8 @@ fn unelected_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue
 }
 
 fn late_work(course: &Course, reign: &Reign, anomaly: &Anomaly) -> Option<Clue> {
-    let (host, stopped) = (reign.host, reign.gave_up?);
+    let host = reign.host;
+    let stopped = reign.gave_up?;
     let elections = course.reigns.iter().map(|next| (next.host, next.from));
     let beginnings = elections.chain(course.starts.iter().copied());
     let next = beginnings
@@ -101,7 +103,8 @@ fn late_work(course: &Course, reign: &Reign, anomaly: &Anomaly) -> Option<Clue> 
     let lag = SLACK
         .max(signal.line_delay() * 2)
         .max(signal.interval.unwrap_or_default() * 2);
-    let (from, to) = (stopped + lag, next.map_or(course.end, |next| next - lag));
+    let from = stopped + lag;
+    let to = next.map_or(course.end, |next| next - lag);
     let late = Vec::from_iter(course.work.get(&host)?.iter().filter(|at| from < **at && **at < to));
     let last = **late.last().filter(|_| late.len() >= LATE_LINES)?;
     let other = *anomaly.hosts.iter().find(|other| **other != host)?;
@@ -173,10 +176,8 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
 /// Returns a clue if two hosts that reached the servers took a free lock at once. A program that ignores its lock has
 /// neither an earlier reign without a rival, nor requests that show the race.
 fn race(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
-    let (since, mut earlier) = (
-        old.from - course.notice(),
-        course.reigns.iter().filter(|it| it.from < old.from),
-    );
+    let since = old.from - course.notice();
+    let mut earlier = course.reigns.iter().filter(|it| it.from < old.from);
     let is_alone = |reign: &Reign| {
         let mut others = course.reigns.iter().filter(|it| it.host != reign.host);
         others.all(|it| it.until < reign.from || reign.until < it.from)
@@ -230,7 +231,8 @@ fn of_holders(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let mut own = (course.reigns.iter()).filter(|it| anomaly.hosts.contains(&it.host) && anomaly.from <= it.ended);
     let new = own.clone().rfind(|it| it.from <= anomaly.from + SLACK)?;
     let is_hit = |it: &&Reign| !course.hits(it.host, new.from - course.notice(), new.from).is_empty();
-    let (old, is_only) = (own.find(is_hit)?, !own.any(|it| it.from <= new.from && is_hit(&it)));
+    let old = own.find(is_hit)?;
+    let is_only = !own.any(|it| it.from <= new.from && is_hit(&it));
     let is_first = course.reigns.iter().filter(|it| it.from < new.from).count() == course.shape.holders();
     (is_only && is_first && old.from < new.from && course.has_lock()).then(|| overstay(course, old, new))?
 }
@@ -299,7 +301,8 @@ fn overstay(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
 /// Returns how long `old` led beside `new` while it ran and reached the servers, if it never stepped down, and if no
 /// retransmission of TCP can have been pending for so long.
 fn time_in_contact(course: &Course, old: &Reign, new: &Reign) -> Option<Nanos> {
-    let (mut contact, mut wait) = (new.from, course.notice());
+    let mut contact = new.from;
+    let mut wait = course.notice();
     for (effect, fault) in course.hits(old.host, new.from - course.notice(), old.until) {
         match effect {
             Effect::Killed | Effect::LosesLock | Effect::ClockAhead => continue,
@@ -344,7 +347,8 @@ fn after_one_fault(course: &Course, old: &Reign, new: &Reign, effect: Effect, fa
 
 /// Explains a rival of a leader that no fault has affected.
 fn undisturbed(course: &Course, old: &Reign, new: &Reign) -> Option<(Fact, Nanos)> {
-    let (held, since) = (new.from - old.from, new.from - course.share(75));
+    let held = new.from - old.from;
+    let since = new.from - course.share(75);
     let is_one_lease = course.share(80) <= held && held <= course.share(150);
     if course.is_fault_free_until(new.from) {
         return Some((

@@ -55,7 +55,8 @@ fn frozen_in_lock(course: &Course, job: &Job) -> Option<Nanos> {
 
 /// Returns how long the worker of `first` had a key in Redis, if that of `second` has set it only after its deletion.
 fn deleted_claim(course: &Course, first: &Job, second: &Job) -> Option<Nanos> {
-    let (own, other) = (course.steps.get(&first.host)?, course.steps.get(&second.host)?);
+    let own = course.steps.get(&first.host)?;
+    let other = course.steps.get(&second.host)?;
     let is_claim = |it: &StepEvent, job: &Job, key: &str| {
         let is_near = (job.from - SLACK..=job.from).contains(&it.sent);
         is_near && it.object() == key && it.command().starts_with("SET") && it.may_change()
@@ -85,10 +86,8 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
             return Some(clue.lasting(time).about(&job.key));
         }
     }
-    let (gap, hits) = (
-        second.from - first.from,
-        course.hits(first.host, first.from, second.from),
-    );
+    let gap = second.from - first.from;
+    let hits = course.hits(first.host, first.from, second.from);
     let fact = (of_clocks(course, first, second, &hits)).or_else(|| match hits.is_empty() {
         true => undisturbed(course, first, second),
         // A write does not show when its job began or ended.
@@ -139,7 +138,8 @@ fn of_clocks(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fault
         });
         own.sum::<i64>()
     };
-    let (ahead, gap) = (offset(second) - offset(first), second.from - first.from);
+    let ahead = offset(second) - offset(first);
+    let gap = second.from - first.from;
     if outlasts(first, second) {
         let seems_expired = gap.0.saturating_add_signed(ahead) >= course.lease.0;
         return (seems_expired && gap < course.share(80)).then_some(Fact::JobTakenByClock);
@@ -230,16 +230,16 @@ fn repeats_since_fault(course: &Course, first: &Job, second: &Job) -> bool {
         .concat();
     let split = |time: Nanos| course.jobs.split_at(course.jobs.partition_point(|job| job.from < time));
     hits.iter().any(|(_, fault)| {
-        let (before, after) = (split(fault.from).0, split(fault.to + course.notice()).1);
+        let before = split(fault.from).0;
+        let after = split(fault.to + course.notice()).1;
         !before.is_empty() && !repeats_most(before) && repeats_most(after)
     })
 }
 
 /// Explains why a job lost its lock while it ran.
 fn while_running(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fault)]) -> Option<Fact> {
-    let (age, find) = (second.from - first.from, |wanted| {
-        hits.iter().find(|(effect, _)| *effect == wanted)
-    });
+    let age = second.from - first.from;
+    let find = |wanted| hits.iter().find(|(effect, _)| *effect == wanted);
     let stalls = |(effect, _): &(Effect, &Fault)| is_cut(*effect) || *effect == Effect::Paused;
     if find(Effect::LosesLock).is_some() {
         return Some(Fact::JobLockLost);

@@ -59,7 +59,8 @@ fn request(host: Name, step: &StepEvent) -> Message {
 /// Returns the first change among the close requests of `host` before `time`, and the request on which it rests.
 fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
     let own = course.steps.get(&host).into_iter().flatten().rev();
-    let (recent, mut next) = (own.skip_while(|it| it.sent > time), time);
+    let recent = own.skip_while(|it| it.sent > time);
+    let mut next = time;
     let close = recent.take_while(|it| {
         let gap = course.share(if next == time { 10 } else { 5 });
         std::mem::replace(&mut next, it.sent) <= it.sent + gap && time <= it.sent + course.share(20)
@@ -284,7 +285,8 @@ impl Sequence {
     pub(crate) fn to_html(&self) -> Markup {
         const ROW: usize = 30;
         const SERVER: usize = 340;
-        let (replicas, lanes) = (self.replicas(), [70, 610, 680]);
+        let replicas = self.replicas();
+        let lanes = [70, 610, 680];
         // A long name must fit between its replica and the server.
         let squeezed = |text: &str| (text.chars().count() > 30).then_some(250);
         let height = ROW * (self.rows().count() + 1) + 10;
@@ -295,7 +297,8 @@ impl Sequence {
                     line.life x1=(x) x2=(x) y1="24" y2=(height) {}
                 }
                 @for (n, (message, lane, text, answer)) in self.rows().enumerate() {
-                    @let (x, y) = (lanes[lane], ROW * n + 52);
+                    @let x = lanes[lane];
+                    @let y = ROW * n + 52;
                     text.time x="0" y=(y + 4) { (format!("{:.2} s", message.seconds)) }
                     @if answer.is_empty() {
                         circle cx=(x) cy=(y) r="4" {}

@@ -41,7 +41,8 @@ fn span(from: Nanos, to: Nanos) -> Span {
 
 /// Merges spans whose distance is at most `gap`.
 fn merged(spans: impl Iterator<Item = (Nanos, Nanos)>, gap: Nanos) -> Vec<Span> {
-    let (mut spans, mut joined) = (Vec::from_iter(spans), Vec::<(Nanos, Nanos)>::new());
+    let mut spans = Vec::from_iter(spans);
+    let mut joined = Vec::<(Nanos, Nanos)>::new();
     spans.sort();
     for (from, to) in spans {
         match joined.last_mut() {

@@ -52,8 +52,10 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
 
 fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clue> {
     use Guarantee::*;
-    let ((host, caught, request), released) = (catch.caught.as_ref()?, catch.released?.time);
-    let (is_own, rival) = (anomaly.hosts.contains(host), catch.passed.map(|(rival, _)| rival));
+    let (host, caught, request) = catch.caught.as_ref()?;
+    let released = catch.released?.time;
+    let is_own = anomaly.hosts.contains(host);
+    let rival = catch.passed.map(|(rival, _)| rival);
     // The turn of a rival can wait for the rows of the held one.
     let other = anomaly.hosts.iter().copied().find(|other| other != host);
     let rival = rival.or(other.filter(|_| course.shape.is_turns()));

@@ -29,7 +29,8 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Option<Vec<Clue>> {
     {
         return Some(vec![Clue::new(Fact::JobNotFinished, host).about(key)]);
     }
-    let (missed, due) = (tick(&events[0])?, events[0].time);
+    let missed = tick(&events[0])?;
+    let due = events[0].time;
     let is_disturbed = course
         .faults
         .iter()

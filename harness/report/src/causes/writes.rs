@@ -34,8 +34,10 @@ pub(super) fn of_effects(course: &Course, severity: Severity) -> Vec<Clue> {
         is_in_time.then(|| clue.about(surplus(reign.host).to_string()))
     }));
     let of_pair = |pair: &[WriterRun]| {
-        let (before, after) = (pair[0].tokens?.1, pair[1].tokens?.0);
-        let (earlier, host) = (host_of(&pair[0])?, host_of(&pair[1])?);
+        let before = pair[0].tokens?.1;
+        let after = pair[1].tokens?.0;
+        let earlier = host_of(&pair[0])?;
+        let host = host_of(&pair[1])?;
         let fact = match () {
             () if earlier == host || after > before => return None,
             () if after == before => Fact::TokenRepeated,
@@ -66,7 +68,9 @@ fn loser(course: &Course, anomaly: &Anomaly) -> Option<Name> {
 
 /// Returns the clue of lost writes.
 pub(super) fn of_loss(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let (host, from, to) = (loser(course, anomaly)?, anomaly.from, anomaly.to);
+    let host = loser(course, anomaly)?;
+    let from = anomaly.from;
+    let to = anomaly.to;
     let loses_files = |fault: &Fault| match &fault.action {
         Action::Kill { unsynced, .. } => !unsynced.survive_kill(),
         action => matches!(action, Action::Disk { .. }) || action.impairment().is_some_and(|it| !it.is_of_network()),
@@ -78,10 +82,8 @@ pub(super) fn of_loss(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let is_isolation = |fault: &&Fault| {
         fault.from + SLACK < to && from < fault.to && Course::cuts_off(fault, host, course.candidates())
     };
-    let (hits, isolation) = (
-        course.hits(host, from, to + SLACK),
-        course.faults.iter().find(is_isolation),
-    );
+    let hits = course.hits(host, from, to + SLACK);
+    let isolation = course.faults.iter().find(is_isolation);
     let own = |wanted| {
         hits.iter()
             .find(|(effect, _)| *effect == wanted)

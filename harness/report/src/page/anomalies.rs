@@ -106,7 +106,8 @@ impl<'a> Findings<'a> {
     }
 
     fn evidence(&self, n: &NumberedAnomaly, hosts: &[Name]) -> Markup {
-        let (run, anomaly) = (self.run, n.anomaly);
+        let run = self.run;
+        let anomaly = n.anomaly;
         let evidence = Vec::from_iter(anomaly.evidence.iter().filter_map(|i| run.events.get(*i as usize)));
         let faults = describe_faults(
             &related_faults(run.header, self.timeline, anomaly),
@@ -156,7 +157,8 @@ fn linked(line: &str, n: &NumberedAnomaly, evidence: &[&Event]) -> Markup {
     let mut rest = line;
     while let Some(at) = rest.find('#') {
         let digits = rest[at + 1..].bytes().take_while(u8::is_ascii_digit).count();
-        let (before, found) = (&rest[..at], &rest[at..at + 1 + digits]);
+        let before = &rest[..at];
+        let found = &rest[at..at + 1 + digits];
         let index = found[1..].parse::<u64>().ok();
         let row = index.and_then(|i| evidence.iter().position(|e| e.index == i));
         parts.push((before, found, row));

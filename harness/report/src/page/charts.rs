@@ -49,7 +49,8 @@ fn share(part: u64, all: u64) -> String {
 
 fn figures(ops: &[&OperationSpan], what: &str) -> Markup {
     let of = |e: Completion| ops.iter().filter(|op| op.outcome == e).count() as u64;
-    let (ok, all) = (of(Completion::Ok), ops.len() as u64);
+    let ok = of(Completion::Ok);
+    let all = ops.len() as u64;
     let went_well = ops.iter().filter(|op| op.outcome == Completion::Ok);
     let mut taken: Vec<u64> = went_well.map(|op| op.end.since(op.start).0).collect();
     taken.sort_unstable();
@@ -67,7 +68,8 @@ fn figures(ops: &[&OperationSpan], what: &str) -> Markup {
 fn leadership(timeline: &Timeline, shape: LeaderShape) -> Markup {
     let phase = timeline.phases.iter().find(|p| p.phase == RunPhase::Faults);
     let (from, to) = phase.map_or((Nanos::ZERO, timeline.end), |p| (p.from, p.to));
-    let (all, outages) = (to.since(from).0, &timeline.outages);
+    let all = to.since(from).0;
+    let outages = &timeline.outages;
     let [median, max] = match outages.times(|_| true) {
         Some(times) => [times.median, times.max].map(format_duration),
         None => ["–", "–"].map(String::from),
@@ -128,7 +130,8 @@ pub(super) fn frame(timeline: &Timeline, title: &str, note: Markup, height: f64,
     }));
     faults.sort_by(|(_, a), (_, b)| a.0.total_cmp(&b.0));
     // The labels of the faults have a strip above the chart.
-    let (top, bottom) = (if faults.is_empty() { 0.0 } else { -16.0 }, height - 20.0);
+    let top = if faults.is_empty() { 0.0 } else { -16.0 };
+    let bottom = height - 20.0;
     html! {
         figure {
             figcaption { b { (title) } " " span.quiet { (note) } }
@@ -171,10 +174,8 @@ pub fn counts(timeline: &Timeline, bins: &OperationBins, what: &str) -> Markup {
     let peak = f64::from((0..n).map(total).max().unwrap_or(0).max(1));
     let secs = bins.length.as_secs_f64();
     let bar = |i: usize, below: u32, n: u32| {
-        let (x0, x1) = (
-            x(timeline, Nanos(i as u64 * bins.length.0)),
-            x(timeline, Nanos((i as u64 + 1) * bins.length.0)),
-        );
+        let x0 = x(timeline, Nanos(i as u64 * bins.length.0));
+        let x1 = x(timeline, Nanos((i as u64 + 1) * bins.length.0));
         let scale = (bottom - 14.0) / peak;
         let y = bottom - f64::from(below + n) * scale;
         (
@@ -212,10 +213,8 @@ pub fn latency(timeline: &Timeline, bins: &OperationBins, what: &str) -> Markup 
     };
     let high = all().map(|l| l.1.0).max().unwrap_or(low);
     // The axis starts and ends at a power of ten, so that the grid lines are at round numbers.
-    let (low, high) = (
-        (low.max(1_000) as f64).log10().floor(),
-        (high.max(2_000) as f64).log10().ceil(),
-    );
+    let low = (low.max(1_000) as f64).log10().floor();
+    let high = (high.max(2_000) as f64).log10().ceil();
     let decades = (high - low).max(1.0);
     let y = |n: Nanos| bottom - (bottom - 14.0) * ((n.0.max(1) as f64).log10() - low).max(0.0) / decades;
     let middle = |i: usize| x(timeline, Nanos(i as u64 * bins.length.0 + bins.length.0 / 2));
@@ -303,7 +302,8 @@ fn failover_chart(timeline: &Timeline) -> Markup {
     let inner = html! {
         @if peak > 0 { (grid_line(y(peak), &format_duration(Nanos(peak)))) }
         @for (f, fault) in timeline.detail.downsample(over) {
-            @let (at, top) = (x(timeline, f.old_leader_until.time), y(f.duration().0));
+            @let at = x(timeline, f.old_leader_until.time);
+            @let top = y(f.duration().0);
             line.stick x1=(coord(at)) x2=(coord(at)) y1=(coord(bottom)) y2=(coord(top)) {}
             circle.knob cx=(coord(at)) cy=(coord(top)) r="4.5" {
                 title { (verdict_text::epoch_label(f.old)) " stopped serving at "

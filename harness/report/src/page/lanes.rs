@@ -53,7 +53,8 @@ pub(super) fn host_bar(
     timeline: &Timeline,
 ) -> Markup {
     let color = host.and_then(|host| timeline.host_index(host)).unwrap_or(0) % 10;
-    let (x0, x1) = (x(timeline, from), x(timeline, end));
+    let x0 = x(timeline, from);
+    let x1 = x(timeline, end);
     html! {
         rect class=(format!("e{color}")) x=(coord(x0)) y=(coord(y)) width=(coord((x1 - x0 - 1.0).max(1.5)))
             height=(ROW - 2.0) rx="2" {
@@ -67,7 +68,8 @@ pub(super) fn host_bar(
 
 /// Creates the section with the leaders of each key. It is empty if reigns have no keys.
 pub fn keys_section(keys: &Keys, timeline: &Timeline) -> Markup {
-    let (mut lanes, mut y) = (Vec::new(), TOP);
+    let mut lanes = Vec::new();
+    let mut y = TOP;
     for lane in &keys.lanes {
         let bars = bars(lane, timeline);
         let rows = bars.iter().map(|(.., row)| row + 1).max().unwrap_or(0);
@@ -103,7 +105,8 @@ pub fn keys_section(keys: &Keys, timeline: &Timeline) -> Markup {
 
 /// Creates the section with the starts of all jobs, and the gaps between them. It is empty for a run without jobs.
 pub fn jobs_section(run: &Run, timeline: &Timeline) -> Markup {
-    let (mut seen, mut columns) = (BTreeSet::new(), BTreeMap::<_, [BTreeSet<u32>; 2]>::new());
+    let mut seen = BTreeSet::new();
+    let mut columns = BTreeMap::<_, [BTreeSet<u32>; 2]>::new();
     for (time, host, key) in jobs::starts(run.events, run.header.plan.shape()) {
         let is_repetition = !seen.insert(key);
         columns.entry(host).or_default()[usize::from(is_repetition)].insert(x(timeline, time) as u32);
@@ -118,7 +121,8 @@ pub fn jobs_section(run: &Run, timeline: &Timeline) -> Markup {
         }
     };
     let note = html! { "one line for each start; a " span.refused-text { "lower line" } " repeats a job" };
-    let (height, gaps) = (TOP + 2.0 * ROW * columns.len() as f64 + AXIS, jobs::gaps(run));
+    let height = TOP + 2.0 * ROW * columns.len() as f64 + AXIS;
+    let gaps = jobs::gaps(run);
     html! {
         @if let Some(summary) = jobs::summary(run) {
             section #jobs aria-labelledby="jobs-h" {

@@ -61,7 +61,8 @@ fn lane(server: Name, grants: &[&Grant], log: &GrantLog, y: f64, timeline: &Time
     html! {
         text.name x="6" y=(coord(y + 11.0)) { (truncate_text(server.as_str(), 8)) }
         @for (from, to) in timeline.detail.downsample(gaps(log, server, timeline.end)) {
-            @let (x0, x1) = (x(timeline, from), x(timeline, to));
+            @let x0 = x(timeline, from);
+            @let x1 = x(timeline, to);
             rect.killed x=(coord(x0)) y=(coord(y + 4.0)) width=(coord((x1 - x0).max(1.0))) height="6" {
                 title { "no contact: " (format_time(from)) " to " (format_time(to)) " s" }
             }
@@ -77,7 +78,8 @@ fn lane(server: Name, grants: &[&Grant], log: &GrantLog, y: f64, timeline: &Time
 
 /// Creates the section. It is empty if the run has no witness.
 pub fn section(run: &Run, timeline: &Timeline) -> Markup {
-    let (mut log, mut work) = (GrantLog::default(), BTreeMap::<Name, Vec<Nanos>>::new());
+    let mut log = GrantLog::default();
+    let mut work = BTreeMap::<Name, Vec<Nanos>>::new();
     for event in run.events {
         log.apply_event(event);
         if let Body::Worked { host, .. } = event.body {
@@ -95,7 +97,8 @@ pub fn section(run: &Run, timeline: &Timeline) -> Markup {
     }
     let mut locks = Vec::from_iter(locks);
     locks.sort_by_key(|(key, servers)| Reverse((is_lock_name(key), servers.values().map(Vec::len).max())));
-    let (mut lanes, mut y) = (Vec::new(), TOP);
+    let mut lanes = Vec::new();
+    let mut y = TOP;
     for (key, servers) in locks.iter().take(MAX_LOCKS) {
         lanes.push(html! { text.name x=(LEFT) y=(coord(y + 11.0)) { "lock " (truncate_text(key, 80)) } });
         y += LABEL;

@@ -15,7 +15,8 @@ fn nearby_lines<'a>(run: &Run, logs: &'a Logs, anomaly: &Anomaly, hosts: &[Name]
     let times = Vec::from_iter(evidence.map(|event| event.time).chain([anomaly.from, anomaly.to]));
     let servers = run.header.hosts.iter().filter(|host| host.role == HostRole::Server);
     let servers = Vec::from_iter(servers.map(|host| host.name));
-    let (first, last) = (times.iter().min(), times.iter().max());
+    let first = times.iter().min();
+    let last = times.iter().max();
     let is_candidate = |line: &&LogLine| {
         first <= Some(&(line.time + NEAR))
             && Some(&(line.time - NEAR)) <= last

@@ -48,7 +48,8 @@ impl<'a> Partitions<'a> {
         // Hosts on the same side become neighbours.
         hosts.sort_by_key(|host| Vec::from_iter(names.iter().map(|other| is_cut(*host, *other))));
         let layout = Layout::of(&hosts);
-        let (place, gap) = (|n: usize| layout.place(n), layout.gap());
+        let place = |n: usize| layout.place(n);
+        let gap = layout.gap();
         let [mut working, mut dashed, mut arrows] = [const { String::new() }; 3];
         for (a, b) in (0..hosts.len()).flat_map(|a| (0..a).map(move |b| (a, b))) {
             match (is_cut(hosts[a], hosts[b]), is_cut(hosts[b], hosts[a])) {
@@ -136,7 +137,8 @@ impl Layout {
 
     /// Returns the start of the baseline of a name outside the circle, and the part of the name that is there.
     fn outside(&self, n: usize) -> (f64, f64, &'static str) {
-        let ((x, y), (sin, cos)) = (self.place(n), self.direction(n));
+        let (x, y) = self.place(n);
+        let (sin, cos) = self.direction(n);
         match sin {
             0.01.. => (x + 7.0, y + 4.0, "start"),
             ..-0.01 => (x - 7.0, y + 4.0, "end"),
@@ -145,7 +147,8 @@ impl Layout {
     }
 
     fn name(&self, host: Name, n: usize) -> Markup {
-        let ((x, y), (left, baseline, anchor)) = (self.place(n), self.outside(n));
+        let (x, y) = self.place(n);
+        let (left, baseline, anchor) = self.outside(n);
         html! {
             @if self.is_wide() {
                 circle cx=(coord(x)) cy=(coord(y)) r="3" {}
@@ -160,7 +163,8 @@ impl Layout {
 /// Returns the point at `distance` before `to`, and `side` beside the line that comes from `from`.
 fn before(from: (f64, f64), to: (f64, f64), distance: f64, side: f64) -> String {
     let length = (to.0 - from.0).hypot(to.1 - from.1);
-    let (dx, dy) = ((to.0 - from.0) / length, (to.1 - from.1) / length);
+    let dx = (to.0 - from.0) / length;
+    let dy = (to.1 - from.1) / length;
     format!(
         "{:.0} {:.0}",
         to.0 - dx * distance - dy * side,
@@ -184,7 +188,8 @@ mod tests {
 
     #[test]
     fn long_names_stay_inside_the_graph_and_apart() {
-        let (name, length) = ("redis-sentinel1".parse().unwrap(), 15.0 * CHARACTER_WIDTH);
+        let name = "redis-sentinel1".parse().unwrap();
+        let length = 15.0 * CHARACTER_WIDTH;
         for count in 2..=MAX_HOSTS {
             let layout = Layout::of(&vec![name; count]);
             let corner = |n| match layout.outside(n) {

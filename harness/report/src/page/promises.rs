@@ -69,13 +69,15 @@ struct Row<'a> {
 
 /// Returns the rows of the table. Violations come first, then hazards, then what was not checked.
 fn rows<'a>(run: &Run<'a>) -> Vec<Row<'a>> {
-    let (promises, verdicts) = (&run.header.promises, run.verdicts);
+    let promises = &run.header.promises;
+    let verdicts = run.verdicts;
     let mut rows = Vec::new();
     for guarantee in Guarantee::families() {
         let promise = promises.iter().find(|promise| promise.guarantee == guarantee);
         let verdict = verdicts.iter().find(|verdict| verdict.checker == guarantee.name());
         let is_promised = promise.is_some_and(|promise| *promise.binding_conditions() != Holds::Never);
-        let (name, found) = (guarantee.name(), found(verdicts, guarantee, is_promised));
+        let name = guarantee.name();
+        let found = found(verdicts, guarantee, is_promised);
         if promise.is_some() || verdict.is_some() || found != Found::Unpromised {
             rows.push(Row {
                 name,
@@ -96,11 +98,11 @@ fn rows<'a>(run: &Run<'a>) -> Vec<Row<'a>> {
             Validity::Invalid => Found::Broken(verdict_text::anomaly_count(verdict, Severity::Violation)),
             Validity::Unknown => Found::NotJudged(verdict.summary.clone()),
         };
-        let (name, promise, verdict) = (verdict.checker.as_str(), None, Some(verdict));
+        let name = verdict.checker.as_str();
         rows.push(Row {
             name,
-            promise,
-            verdict,
+            promise: None,
+            verdict: Some(verdict),
             found,
         });
     }

@@ -243,7 +243,8 @@ impl SvgTimeline<'_> {
         let (from, to) = fault
             .interval(self.timeline.end)
             .expect("only injected faults have rows");
-        let (x0, x1) = (self.x(from), self.x(to).max(self.x(from) + 2.0));
+        let x0 = self.x(from);
+        let x1 = self.x(to).max(self.x(from) + 2.0);
         let y = AXIS + FAULT_ROW * row as f64;
         let kind = fault.kind.map_or("none", |k| k.name());
         html! {
@@ -271,7 +272,8 @@ impl SvgTimeline<'_> {
                 (self.storage(y))
             } @else {
                 @for span in &down_spans {
-                    @let (x0, x1) = (self.x(span.from), self.x(span.to));
+                    @let x0 = self.x(span.from);
+                    @let x1 = self.x(span.to);
                     @if span.reason != DownReason::Paused {
                         rect class=(span.reason.name()) x=(coord(x0)) y=(coord(y + 8.0))
                             width=(coord((x1 - x0).max(1.0)))
@@ -286,7 +288,8 @@ impl SvgTimeline<'_> {
                 }
                 @for bar in &reigns { (self.reign(bar, y)) }
                 @for span in down_spans.iter().filter(|s| s.reason == DownReason::Paused) {
-                    @let (x0, x1) = (self.x(span.from), self.x(span.to));
+                    @let x0 = self.x(span.from);
+                    @let x1 = self.x(span.to);
                     rect.paused x=(coord(x0)) y=(coord(y + 6.0)) width=(coord((x1 - x0).max(1.0))) height="28" {
                         title { "paused " (format_time(span.from)) " to " (format_time(span.to)) " s" }
                     }
@@ -318,7 +321,8 @@ impl SvgTimeline<'_> {
         });
         html! {
             @for (kind, from, to, fault) in self.sample(shown) {
-                @let (x0, x1) = (self.x(from), self.x(to));
+                @let x0 = self.x(from);
+                @let x1 = self.x(to);
                 rect class=(format!("band {} line", kind.name())) x=(coord(x0)) y=(coord(y + 2.0))
                     width=(coord((x1 - x0).max(1.0)))
                     height="3" {
@@ -347,7 +351,9 @@ impl SvgTimeline<'_> {
 
     fn reign(&self, bar: &ReignSpan, y: f64) -> Markup {
         let class = format!("e{}", bar.leadership_rank % 10);
-        let (x0, xd, x1) = (self.x(bar.from), self.x(bar.definite_end), self.x(bar.to));
+        let x0 = self.x(bar.from);
+        let xd = self.x(bar.definite_end);
+        let x1 = self.x(bar.to);
         let ending = match &bar.end_reason {
             Some(ReignEndReason::Deposed(why)) => format!("deposed: {}", truncate_text(why, 160)),
             Some(ReignEndReason::Superseded) => "answered that it does not lead".into(),
@@ -373,7 +379,9 @@ impl SvgTimeline<'_> {
     }
 
     fn reign_name(&self, bar: &ReignSpan, y: f64) -> Markup {
-        let (x0, xd, x1) = (self.x(bar.from), self.x(bar.definite_end), self.x(bar.to));
+        let x0 = self.x(bar.from);
+        let xd = self.x(bar.definite_end);
+        let x1 = self.x(bar.to);
         let text = match (bar.epoch.to_option(), text_capacity(x0, x1)) {
             (None, _) => "leads".to_string(),
             (Some(epoch), 24..) => format!("leads in epoch {epoch}"),

@@ -128,7 +128,8 @@ pub fn problems_section(timeline: &Timeline) -> Markup {
 pub fn plan_section(run: &Run) -> Markup {
     let mut json = run.header.plan.to_json();
     // In a plan, 0 selects the default of the system.
-    let (nodes, candidates) = ([HostRole::Member, HostRole::Server], [HostRole::Candidate]);
+    let nodes = [HostRole::Member, HostRole::Server];
+    let candidates = [HostRole::Candidate];
     for (key, roles) in [("nodes", &nodes[..]), ("candidates", &candidates)] {
         match run
             .header

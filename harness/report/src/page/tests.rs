@@ -158,7 +158,8 @@ fn incomplete_history_has_a_warning_at_the_top() {
         why: "interrupted".into(),
     };
     let last = made.events.last_mut().unwrap();
-    (last.process, last.body) = (Process::Control, body);
+    last.process = Process::Control;
+    last.body = body;
     check(&page(&made, REPLAY, 0), &["This run was aborted.", "interrupted"]);
 }
 
@@ -223,18 +224,21 @@ fn hostile_text_is_escaped() {
             Body::Deposed { why, .. } | Body::Aim { why, .. } => *why = EVIL.into(),
             Body::Fault(step) | Body::Heal(step) => {
                 step.description = EVIL.into();
-                step.proofs
-                    .iter_mut()
-                    .for_each(|p| (p.host_or_link, p.observed) = (EVIL.into(), EVIL.into()));
+                step.proofs.iter_mut().for_each(|p| {
+                    p.host_or_link = EVIL.into();
+                    p.observed = EVIL.into();
+                });
             }
             _ => {}
         }
     }
     for v in &mut made.verdicts {
-        (v.checker, v.summary) = (EVIL.into(), EVIL.into());
-        v.measurements
-            .iter_mut()
-            .for_each(|f| (f.name, f.unit) = (EVIL.into(), EVIL.into()));
+        v.checker = EVIL.into();
+        v.summary = EVIL.into();
+        v.measurements.iter_mut().for_each(|f| {
+            f.name = EVIL.into();
+            f.unit = EVIL.into();
+        });
         for a in &mut v.anomalies {
             a.title = EVIL.into();
             a.explanation.iter_mut().for_each(|s| s.push_str(EVIL));

@@ -57,7 +57,8 @@ pub fn section(run: &Run, timeline: &Timeline) -> Markup {
     if run.header.plan.deploy.write_patterns().is_empty() {
         return html! {};
     }
-    let (mut kinds, mut notes) = (BTreeMap::<&str, OfKind>::new(), BTreeSet::new());
+    let mut kinds = BTreeMap::<&str, OfKind>::new();
+    let mut notes = BTreeSet::new();
     for event in run.events {
         if let Body::Wrote(host, ref write) = event.body {
             let own = kinds.entry(&write.kind).or_default();
@@ -74,7 +75,8 @@ pub fn section(run: &Run, timeline: &Timeline) -> Markup {
     let mut kinds = Vec::from_iter(kinds);
     kinds.sort_by_key(|(_, own)| Reverse(own.counts.get(&WriteOutcome::Ok).copied()));
     let replicas = (timeline.detail).downsample(run.header.hosts.iter().filter(|it| it.accepts_operations));
-    let (mut lanes, mut y) = (Vec::new(), TOP);
+    let mut lanes = Vec::new();
+    let mut y = TOP;
     for (kind, own) in kinds.iter().take(MAX_KINDS) {
         lanes.push(html! { text.name x=(LEFT) y=(coord(y + 11.0)) { (truncate_text(kind, 60)) ": " (own.totals()) } });
         y += LABEL + 4.0;

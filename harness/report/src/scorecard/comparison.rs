@@ -76,7 +76,8 @@ pub fn compare(a: &Scorecard, b: &Scorecard) -> Comparison {
         same.map_or(0, |cause| cause.rows.len())
     };
     let change = |cause: &Diagnosis| {
-        let (before, after) = (rows_in(a, &cause.name), rows_in(b, &cause.name));
+        let before = rows_in(a, &cause.name);
+        let after = rows_in(b, &cause.name);
         CauseChange {
             name: cause.name.clone(),
             kind: cause.kind,
@@ -127,7 +128,8 @@ impl Comparison {
         rows.sort_by_key(|row| std::cmp::Reverse((row.b, row.a)));
         for group in rows.chunk_by(|one, other| (one.a, one.b) == (other.a, other.b)) {
             let names = Vec::from_iter(group.iter().map(|row| row.scenario.as_str())).join(", ");
-            let (from, to) = (group[0].a.name(), group[0].b.name());
+            let from = group[0].a.name();
+            let to = group[0].b.name();
             lines.push(truncate_text(&format!("{from} -> {to}: {names}"), 2000));
         }
         lines.push(format!(

@@ -276,7 +276,8 @@ impl Scorecard {
             let needs_step = cause.rows.iter().all(|row| row.starts_with("steps/"));
             (cause.kind == CauseKind::Advice, Reverse(worst), cause.kind, needs_step)
         });
-        (self.causes, self.doubts) = (causes, doubts);
+        self.causes = causes;
+        self.doubts = doubts;
     }
 
     /// Returns the rows of a cause. The first one has its evidence.
@@ -384,7 +385,8 @@ impl Scorecard {
             let percent = covered * 100 / all.max(1);
             format!("{} of {} ({percent} %)", format_count(covered), format_count(all))
         };
-        let (singles, pairs) = (share(self.combinations?), share(self.pairs?));
+        let singles = share(self.combinations?);
+        let pairs = share(self.pairs?);
         Some(format!(
             "combinations of who, fault, duration and load: {singles}; ordered pairs: {pairs}"
         ))

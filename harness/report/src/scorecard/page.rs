@@ -95,7 +95,8 @@ pub fn table_html(card: &Scorecard, link: Link) -> Markup {
             row.result == RowResult::Survived,
         )
     });
-    let (unexplained, has_sketches) = (card.unexplained(), card.rows.iter().any(|row| row.sketch.is_some()));
+    let unexplained = card.unexplained();
+    let has_sketches = card.rows.iter().any(|row| row.sketch.is_some());
     html! {
         @if let Some(text) = &card.unchecked { p.warning { (truncate_text(text, 400)) } }
         @for cause in &card.causes { (cause_html(card, cause, link)) }

@@ -50,7 +50,8 @@ impl StepGrid {
     /// Counts the trials, for example `8 trials of 3 steps: 7 survived, 1 with a violation; 3 more: not reached`.
     pub fn summary(&self) -> String {
         let (left, tried): (Vec<_>, Vec<_>) = self.trials.iter().partition(|it| it.result == RowResult::NotRun);
-        let (mut results, mut reasons) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+        let mut results = BTreeMap::<_, u64>::new();
+        let mut reasons = BTreeMap::<_, u64>::new();
         tried.iter().for_each(|it| *results.entry(it.result).or_default() += 1);
         left.iter().for_each(|it| *reasons.entry(&it.summary).or_default() += 1);
         let results = results.iter().map(|(result, count)| match result {

@@ -91,7 +91,8 @@ pub fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
 pub fn possible_leaders(timeline: &Timeline, from: Nanos, to: Nanos) -> Vec<LeaderCountSpan> {
     let mut edges: Vec<(Nanos, i64)> = Vec::new();
     for bar in timeline.host_timelines.iter().flat_map(|l| &l.reigns) {
-        let (start, end) = (bar.from.max(from), bar.to.min(to));
+        let start = bar.from.max(from);
+        let end = bar.to.min(to);
         if start < end {
             edges.push((start, 1));
             edges.push((end, -1));
@@ -100,7 +101,8 @@ pub fn possible_leaders(timeline: &Timeline, from: Nanos, to: Nanos) -> Vec<Lead
     // If one reign starts when another reign ends, the end is sorted first, so that the reigns do not overlap.
     edges.sort_unstable();
     let mut out: Vec<LeaderCountSpan> = Vec::new();
-    let (mut at, mut count) = (from, 0i64);
+    let mut at = from;
+    let mut count = 0i64;
     for (time, step) in edges.into_iter().chain([(to, 0)]) {
         if time > at {
             let count = usize::try_from(count).expect("each end follows its start");

@@ -12,7 +12,9 @@ fn ms(t: u64) -> Nanos {
 
 #[test]
 fn inserts_are_shown_in_the_charts() {
-    let (mut lines, host, value) = (Lines::default(), host(1), 1);
+    let mut lines = Lines::default();
+    let host = host(1);
+    let value = 1;
     lines.push(10, Process::Client(0), Kind::Invoke, Body::Insert { host, value });
     lines.push(20, Process::Client(0), Kind::Ok, Body::Insert { host, value });
     let timeline = lines.timeline();
@@ -210,7 +212,8 @@ fn exit_during_a_disk_fault_is_not_a_problem() {
         crash: false,
     };
     let troubles = |disk| {
-        let (mut lines, hosts) = (Lines::default(), vec![host(1)]);
+        let mut lines = Lines::default();
+        let hosts = vec![host(1)];
         lines
             .act(10, Kind::Invoke, Action::Disk { hosts, disk })
             .push(20, Process::Host(host(1)), Kind::Info, exited.clone())
@@ -482,7 +485,9 @@ fn only_servers_without_events_are_idle() {
         },
         &started
     ));
-    let [mut asked, mut killed, mut missed] = [Lines::default(), Lines::default(), Lines::default()];
+    let mut asked = Lines::default();
+    let mut killed = Lines::default();
+    let mut missed = Lines::default();
     asked.observed(5, 6, None);
     killed.act(5, Kind::Ok, kill());
     missed.act(5, Kind::Fail, kill());

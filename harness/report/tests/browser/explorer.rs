@@ -8,7 +8,8 @@ const EVIL: &str = "</script><img src=x> became leader";
 
 /// Creates the page with one log line of `length` bytes in each `interval`.
 fn page(made: &Synthetic, interval: Nanos, length: usize) -> String {
-    let (run, host) = (run_of(made, 0), made.header.hosts[1].name);
+    let run = run_of(made, 0);
+    let host = made.header.hosts[1].name;
     let mut attachments = Attachments::new(&run);
     let anomaly = made
         .verdicts
@@ -52,7 +53,8 @@ fn shown(browser: &mut Chromium) -> Value {
 
 #[test]
 fn filters_select_the_same_rows_as_the_history() {
-    let (mut browser, made) = (Chromium::start("filters"), made());
+    let mut browser = Chromium::start("filters");
+    let made = made();
     check(&mut browser, &page(&made, Nanos::secs(1), 0), operations(&made), 1280);
     show_all(&mut browser);
     let count = |select: &dyn Fn(&Body, Kind) -> bool| made.events.iter().filter(|e| select(&e.body, e.kind)).count();
@@ -102,7 +104,8 @@ fn filters_select_the_same_rows_as_the_history() {
 
 #[test]
 fn the_address_restores_window_filter_and_selection() {
-    let (mut browser, made) = (Chromium::start("address"), made());
+    let mut browser = Chromium::start("address");
+    let made = made();
     let html = page(&made, Nanos::secs(1), 0);
     check(&mut browser, &html, operations(&made), 1280);
     show_all(&mut browser);
@@ -154,7 +157,8 @@ fn the_address_restores_window_filter_and_selection() {
 fn a_million_operations_and_200_mb_of_logs_fit() {
     let made = synthetic::run(Nanos::micros(224));
     let interval = Nanos::micros(47);
-    let (html, mut browser) = (page(&made, interval, 170), Chromium::start("large"));
+    let html = page(&made, interval, 170);
+    let mut browser = Chromium::start("large");
     let data = check(&mut browser, &html, operations(&made), 1400);
     show_all(&mut browser);
     assert!(html.len() <= 20_000_000 && html.contains("Lines near anomalies and faults are preferred"));
@@ -171,7 +175,8 @@ fn a_million_operations_and_200_mb_of_logs_fit() {
            }
            return [searching, frames.sort((a, b) => a - b)[57]]; })()",
     );
-    let (bytes, first) = (html.len(), number(&data, "first", 0));
+    let bytes = html.len();
+    let first = number(&data, "first", 0);
     println!(
         "{bytes} bytes, first picture {first} ms, loaded {} ms, search and p95 of frames {times} ms",
         data["load"]

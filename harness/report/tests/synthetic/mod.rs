@@ -147,14 +147,14 @@ impl Script {
     }
 
     fn aim(&mut self, t: u64, fault: u32, hit: TargetMatch, why: &str) {
-        let (target, why) = (Target::Leader, why.into());
+        let why = why.into();
         self.say(
             ms(t),
             Process::Nemesis,
             Kind::Info,
             Body::Aim {
                 fault,
-                target,
+                target: Target::Leader,
                 hit,
                 why,
             },
@@ -166,7 +166,8 @@ fn links(of: usize) -> splitbrain_core::LinkSet {
     (1..=5)
         .filter(|n| *n != of)
         .flat_map(|n| {
-            let (a, b) = (host(of), host(n));
+            let a = host(of);
+            let b = host(n);
             [Link { src: a, dst: b }, Link { src: b, dst: a }]
         })
         .collect()
@@ -206,8 +207,10 @@ fn faults(s: &mut Script) {
             shape: TrafficShape::default(),
         },
     ];
-    let (dropped, passes) = ("probe dropped", "probe passed");
-    let (stopped, goes_on) = ("every thread in state T", "every thread runs");
+    let dropped = "probe dropped";
+    let passes = "probe passed";
+    let stopped = "every thread in state T";
+    let goes_on = "every thread runs";
     s.fault(
         1,
         Partition,
@@ -393,7 +396,8 @@ fn write(s: &mut Script, n: usize, at: Nanos) {
         at + took
     };
     s.seq += 1;
-    let (token, seq) = (Token(epoch), s.seq);
+    let token = Token(epoch);
+    let seq = s.seq;
     let by = host(n);
     s.say(
         done - Nanos::micros(300),
@@ -488,13 +492,15 @@ pub fn run(every: Nanos) -> Synthetic {
     s.say(ms(END), Process::Control, Kind::Info, end);
     // The storage assigns sequence numbers to the writes in the order of their arrival. The answer to each write
     // contains its sequence number.
-    let (mut newest, mut places) = (0, BTreeMap::new());
+    let mut newest = 0;
+    let mut places = BTreeMap::new();
     for (i, event) in s.events.iter_mut().enumerate() {
         event.index = i as u64;
         match &mut event.body {
             Body::Stored { seq, base, value, .. } => {
                 newest += 1;
-                (*seq, *base) = (newest, newest - 1);
+                *seq = newest;
+                *base = newest - 1;
                 places.insert(*value, newest);
             }
             Body::Write {

@@ -58,9 +58,13 @@ impl Pace {
         match event.body {
             Body::Phase {
                 phase: RunPhase::Faults,
-            } => (self.faults_start, self.awaits_fault_free) = (Some(event.time), false),
+            } => {
+                self.faults_start = Some(event.time);
+                self.awaits_fault_free = false;
+            }
             Body::Deposed { .. } if self.awaits_fault_free && self.speed > 1 => {
-                (self.most, self.fault_free_since) = (self.most.min(self.speed / 2).max(1), None);
+                self.most = self.most.min(self.speed / 2).max(1);
+                self.fault_free_since = None;
             }
             _ => {}
         }
@@ -158,12 +162,20 @@ mod tests {
 
     #[test]
     fn a_step_down_in_the_fault_free_period_halves_the_speed() {
-        let (mut pace, at) = (pace(None), Nanos::secs);
+        let mut pace = pace(None);
+        let at = Nanos::secs;
         assert_eq!([pace.limit(at(1), false), pace.limit(at(1), true)], [1, 20]);
         assert!(pace.prolongs_setup(at(1)));
         pace.speed = 16;
-        let (host, reign, why) = ("n1".parse().unwrap(), Reign(1), String::new());
-        pace.apply_event(&event(20, Body::Deposed { host, reign, why }));
+        let host = "n1".parse().unwrap();
+        pace.apply_event(&event(
+            20,
+            Body::Deposed {
+                host,
+                reign: Reign(1),
+                why: String::new(),
+            },
+        ));
         assert_eq!(pace.limit(at(20), true), 8);
         assert_eq!(
             [21, 50, 51].map(|now| pace.prolongs_setup(at(now))),
@@ -173,7 +185,8 @@ mod tests {
 
     #[test]
     fn a_confirmation_has_real_speed_until_its_time() {
-        let (mut pace, at) = (pace(Some(Nanos::secs(40))), Nanos::secs);
+        let mut pace = pace(Some(Nanos::secs(40)));
+        let at = Nanos::secs;
         assert!(pace.limit(at(100), true) == 1 && !pace.prolongs_setup(at(100)));
         pace.apply_event(&event(
             100,
@@ -186,8 +199,10 @@ mod tests {
 
     #[test]
     fn a_confirmation_can_be_fast_before_its_fault() {
-        let (mut pace, at) = (pace(Some(Nanos::secs(400))), Nanos::secs);
-        (pace.before, pace.faults_start) = (Some(at(300)), Some(Nanos::ZERO));
+        let mut pace = pace(Some(Nanos::secs(400)));
+        let at = Nanos::secs;
+        pace.before = Some(at(300));
+        pace.faults_start = Some(Nanos::ZERO);
         assert_eq!(
             [1, 299, 399, 400].map(|now| pace.limit(at(now), true) > 1),
             [true, false, false, true]

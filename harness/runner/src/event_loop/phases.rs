@@ -92,7 +92,8 @@ impl Loop<'_> {
     /// Gives a start that advances more time. Returns `false` if it gets none.
     fn extend_setup(&mut self) -> bool {
         let limit = self.input.limits.setup_timeout;
-        let (step, most) = (Nanos(limit.0 / 3), limit * u64::from(START_PATIENCE - 1));
+        let step = Nanos(limit.0 / 3);
+        let most = limit * u64::from(START_PATIENCE - 1);
         let is_granted = self.setup_extension + step <= most && self.input.world.is_start_advancing(step);
         if is_granted {
             self.setup_extension += step;
@@ -148,7 +149,8 @@ impl Loop<'_> {
                 if self.extend_setup() {
                     return false;
                 }
-                let (failure, causes) = (self.setup_failure(), self.input.world.unreachable_endpoints());
+                let failure = self.setup_failure();
+                let causes = self.input.world.unreachable_endpoints();
                 // The check is no stall of the control process.
                 self.last_tick = self.input.world.now();
                 self.fail(match causes.is_empty() {

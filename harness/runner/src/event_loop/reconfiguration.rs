@@ -110,7 +110,8 @@ impl Loop<'_> {
             return;
         };
         step.op = self.deferred_addition.take().unwrap_or(step.op);
-        let (view, lane) = (&self.state.view, ClientKind::Reconfiguration);
+        let view = &self.state.view;
+        let lane = ClientKind::Reconfiguration;
         // A restarted host does not lead, and campaigns without a request.
         if matches!(step.op, Op::Resign | Op::Campaign) && !view.ready_hosts.contains(&step.server) {
             let proof = Proof::new(step.server, Proof::PROCESS_ALREADY_DEAD);
@@ -162,7 +163,10 @@ impl Loop<'_> {
             (Outcome::Fail(why) | Outcome::Info(why), _) => Err(why.as_str()),
         };
         match result {
-            Err(why) => (step.last_error, step.retry_at) = (format!("{host}: {why}"), time + RETRY_DELAY),
+            Err(why) => {
+                step.last_error = format!("{host}: {why}");
+                step.retry_at = time + RETRY_DELAY;
+            }
             Ok(observed) => self.confirm_reconfiguration(time, Proof::new(host, observed)),
         }
     }

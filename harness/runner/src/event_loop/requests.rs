@@ -33,7 +33,8 @@ pub(super) struct Requests {
 
 impl Requests {
     pub fn of(plan: &Plan, hosts: &[HostSpec]) -> Requests {
-        let (deploy, is_once) = (&plan.deploy, plan.shape().is_once());
+        let deploy = &plan.deploy;
+        let is_once = plan.shape().is_once();
         let replicas = hosts.iter().filter(|host| host.accepts_operations);
         // The failure timeout of a survey is only its patience.
         let is_survey = deploy.judged_signal().is_some_and(|signal| signal.survey);

@@ -78,7 +78,8 @@ impl Revocations {
                     None => leaders.all(has_lock),
                 }
             };
-            (self.is_ready, self.next_attempt) = (now >= end || self.keys.iter().all(is_known), now + INTERVAL);
+            self.is_ready = now >= end || self.keys.iter().all(is_known);
+            self.next_attempt = now + INTERVAL;
         }
         !self.is_ready
     }
@@ -128,7 +129,8 @@ impl Loop<'_> {
                 all.next_attempt = now + INTERVAL;
                 match all.evidence.identify(step.leader, step.key.as_deref(), now) {
                     Ok(lock) => {
-                        (step.lock, step.asked) = (Some(lock.name), lock.grants.len());
+                        step.lock = Some(lock.name);
+                        step.asked = lock.grants.len();
                         for (server, grant) in lock.grants {
                             let id = self.state.allocate_request_id();
                             step.requests.insert(id, server);

@@ -70,7 +70,8 @@ impl Loop<'_> {
             |host: &Name| self.bystanders.0.contains(host) && !leaders.is_empty() && !leaders.contains(host);
         let bystanders = Vec::from_iter(waiting.iter().copied().filter(is_bystander));
         waiting.retain(|host| !bystanders.contains(host));
-        let (mut results, mut since) = (Vec::new(), self.input.world.now());
+        let mut results = Vec::new();
+        let mut since = self.input.world.now();
         while (self.input.stop_reason)().is_none() {
             let now = self.input.world.now();
             self.advance_pace(now, None);
@@ -79,7 +80,8 @@ impl Loop<'_> {
                     results.push((host, now - since, true));
                     since = now;
                     let others = bystanders.iter().copied().filter(|_| results.len() == 1);
-                    let (hosts, unsynced) = (others.chain([host]).collect(), UnsyncedWrites::Kept);
+                    let hosts = others.chain([host]).collect();
+                    let unsynced = UnsyncedWrites::Kept;
                     let id = self.state.allocate_request_id();
                     self.input.world.start_action(id, &Action::Kill { hosts, unsynced });
                 }

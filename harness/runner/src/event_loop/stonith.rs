@@ -87,7 +87,8 @@ impl Stonith {
                 .writer
                 .is_some_and(|writer| event.killed_or_exited_hosts().contains(&writer))
         {
-            (self.writer, self.not_before) = (None, event.time + DRAIN_TIME);
+            self.writer = None;
+            self.not_before = event.time + DRAIN_TIME;
             // A pending request must not stop the next incarnation of the host.
             if matches!(self.state, State::Requested { .. }) {
                 self.state = State::Idle;
@@ -99,7 +100,10 @@ impl Stonith {
             match event.kind {
                 Kind::Invoke => {}
                 Kind::Ok => self.state = State::HasRead { reign },
-                Kind::Fail | Kind::Info => (self.state, self.not_before) = (State::Idle, event.time + RETRY_DELAY),
+                Kind::Fail | Kind::Info => {
+                    self.state = State::Idle;
+                    self.not_before = event.time + RETRY_DELAY;
+                }
             }
         }
     }
@@ -127,7 +131,8 @@ impl Loop<'_> {
         match (self.stonith.state, device) {
             (State::Idle, _) if now >= self.stonith.not_before => self.request_or_read(now),
             (State::Requested { host, .. }, FencingDevice::Failing) => {
-                (self.stonith.state, self.stonith.not_before) = (State::Idle, now + RETRY_DELAY);
+                self.stonith.state = State::Idle;
+                self.stonith.not_before = now + RETRY_DELAY;
                 self.record_step(now, host, StonithStep::Failed, Vec::new());
             }
             (State::Requested { host, .. }, FencingDevice::Lying) => {
@@ -143,7 +148,8 @@ impl Loop<'_> {
     }
 
     fn request_or_read(&mut self, now: Nanos) {
-        let (view, lane) = (&self.state.view, ClientKind::Write);
+        let view = &self.state.view;
+        let lane = ClientKind::Write;
         let mut leaders = self
             .stonith
             .waiting
@@ -206,7 +212,8 @@ impl Loop<'_> {
         self.stonith.waiting.remove(position);
         let reign = &self.state.view.beliefs.reigns()[index];
         let host = reign.host;
-        (self.stonith.writer, self.stonith.epoch) = (Some(host), reign.claim.epoch);
+        self.stonith.writer = Some(host);
+        self.stonith.epoch = reign.claim.epoch;
         self.state.view.waiting_leaders.remove(&host);
         self.record_step(now, host, StonithStep::Released, Vec::new());
     }

@@ -185,7 +185,8 @@ impl Scenario {
                 "only a scenario without a script has the key lasting: move it to an entry",
             ));
         }
-        let (stage, mut rng) = (Stage::example(), splitbrain_core::seed::rng_for_label(0, name));
+        let stage = Stage::example();
+        let mut rng = splitbrain_core::seed::rng_for_label(0, name);
         for case in [scenario.cases(&stage)?, scenario.for_witness().cases(&stage)?].concat() {
             case.time_without_faults(&stage)?;
             case.time_to_tick(&stage)?;

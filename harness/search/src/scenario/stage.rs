@@ -96,9 +96,11 @@ impl Stage {
     /// Describes the cluster of a run. `role_of` names the role of a server.
     pub fn new(header: &Header, role_of: impl Fn(Name) -> String) -> Stage {
         let has_clients = header.hosts.iter().any(|host| host.role == HostRole::Candidate);
-        let (mut candidates, mut roles) = (Vec::new(), Vec::<ServerRole>::new());
+        let mut candidates = Vec::new();
+        let mut roles = Vec::<ServerRole>::new();
         for host in header.hosts.iter().filter(|host| host.role != HostRole::Storage) {
-            let (name, hosts) = (role_of(host.name), vec![host.name]);
+            let name = role_of(host.name);
+            let hosts = vec![host.name];
             if host.role == HostRole::Candidate || (!has_clients && host.accepts_operations) {
                 candidates.push(host.name);
             } else if let Some(role) = roles.iter_mut().find(|role| role.name == name) {
@@ -107,10 +109,8 @@ impl Stage {
                 roles.push(ServerRole { name, hosts });
             }
         }
-        let (timeout, step_down) = (
-            header.failure_timeout(),
-            header.guarantee_time_bound(Guarantee::StepDown),
-        );
+        let timeout = header.failure_timeout();
+        let step_down = header.guarantee_time_bound(Guarantee::StepDown);
         let plan = &header.plan;
         let deploy = &plan.deploy;
         let shape = &plan.shape();
@@ -240,7 +240,8 @@ pub struct Case {
 
 /// Splits `a<>b` into `a`, `<>` and `b`.
 fn split_link(link: &str) -> Option<[&str; 3]> {
-    let (start, end) = (link.find(['<', '>'])?, link.rfind(['<', '>'])? + 1);
+    let start = link.find(['<', '>'])?;
+    let end = link.rfind(['<', '>'])? + 1;
     Some([link[..start].trim(), &link[start..end], link[end..].trim()])
 }
 
@@ -544,7 +545,8 @@ impl Case {
                 let hosts = self.hosts(word, stage)?;
                 Ok(hosts.map_or(vec![word], |hosts| hosts.iter().map(Name::as_str).collect()))
             };
-            let (left, right) = (names(left)?, names(right)?);
+            let left = names(left)?;
+            let right = names(right)?;
             cut.extend(
                 left.iter()
                     .flat_map(|a| right.iter().map(move |b| format!("{a}{arrow}{b}"))),

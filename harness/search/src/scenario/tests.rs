@@ -62,7 +62,8 @@ fn a_scenario_says_what_the_cluster_lacks() {
 
 #[test]
 fn varied_times_cover_their_range_and_keep_their_relations() {
-    let (stage, mut rng) = (Stage::example(), rng_for_label(1, ""));
+    let stage = Stage::example();
+    let mut rng = rng_for_label(1, "");
     let case = built_in("leader-flaps").cases(&stage).unwrap().remove(0);
     let mut outages = Vec::from_iter((0..200).map(|_| {
         let script = case.varied_script(&stage, &mut rng).unwrap();

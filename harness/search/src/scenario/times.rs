@@ -48,7 +48,8 @@ impl<'a> Times<'a> {
         let mut times = system.0.clone();
         for (name, Range { usual, least, most }) in ranges {
             let end = |end: &Option<String>| system.evaluate(end.as_ref().unwrap_or(usual));
-            let (least, most) = (end(least)?.0, end(most)?.0);
+            let least = end(least)?.0;
+            let most = end(most)?.0;
             let drawn = rng
                 .as_mut()
                 .map(|rng| rng.random_range(least.min(most)..=least.max(most)));

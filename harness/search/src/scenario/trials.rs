@@ -86,7 +86,8 @@ impl Trial {
             Some(_) => Disturbance::LateAnswer,
             None => action.strip_suffix(LONG).unwrap_or(action).parse().ok()?,
         };
-        let (long, step) = (action.ends_with(LONG), step.to_string());
+        let long = action.ends_with(LONG);
+        let step = step.to_string();
         (!step.is_empty() && (!long || disturbance.is_hold())).then_some(Trial {
             situation: Situation::ALL.into_iter().find(|it| it.name() == situation)?,
             fault: StepFault {
@@ -137,7 +138,8 @@ impl Trial {
             Disturbance::NoAnswer => "gets no answer to",
         };
         let what = self.in_lock().map_or(what, |(.., what)| what);
-        let (incident, fault) = (format!("A replica {what} {step} {when}."), disturbance.name());
+        let incident = format!("A replica {what} {step} {when}.");
+        let fault = disturbance.name();
         let mut own = toml! { fault = fault step = step long = long target = target lasting = lasting };
         own.extend(then.map(|kind| ("then".into(), kind.name().into())));
         let provocation = match self.situation {
@@ -233,10 +235,10 @@ pub fn trials(learned: &Learned) -> Vec<Trial> {
             continue;
         }
         for (disturbance, long) in Disturbance::ALL.into_iter().flat_map(|it| [(it, false), (it, true)]) {
-            let (situation, step) = (*situation, step.clone());
+            let situation = *situation;
             let fault = StepFault {
                 disturbance,
-                step,
+                step: step.clone(),
                 long,
                 then: None,
             };
@@ -294,7 +296,8 @@ mod tests {
 
     #[test]
     fn a_name_gives_its_trial_and_its_faults() {
-        let (stage, mut rng) = (Stage::example(), splitbrain_core::seed::rng_for_label(0, ""));
+        let stage = Stage::example();
+        let mut rng = splitbrain_core::seed::rng_for_label(0, "");
         for name in names(&Situation::ALL.map(|it| (it, ["PUT /a/*", "put x"][it as usize / 4], true, 1, 1))) {
             let trial = Trial::parse(&name).unwrap();
             assert_eq!(trial.name(), name);

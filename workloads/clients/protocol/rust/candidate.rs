@@ -38,7 +38,8 @@ pub fn members(lock_file: &str) -> (u64, Vec<SocketAddr>) {
         std::process::exit(0);
     }
     let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set"));
-    let (host, list) = (variable("SPLITBRAIN_HOST"), variable("SPLITBRAIN_CANDIDATES"));
+    let host = variable("SPLITBRAIN_HOST");
+    let list = variable("SPLITBRAIN_CANDIDATES");
     let members: Vec<(&str, &str)> = list.split(',').filter_map(|entry| entry.split_once('=')).collect();
     let index = members
         .iter()

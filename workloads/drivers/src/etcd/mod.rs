@@ -192,7 +192,8 @@ impl EtcdClient {
 
     async fn read_reply(&self, path: &str, body: &Value, at: &Cell<usize>) -> Result<Value, CallError> {
         let response = self.send(path, body, at).await?;
-        let (status, is_success) = (response.status, response.is_success());
+        let status = response.status;
+        let is_success = response.is_success();
         let bytes = response
             .bytes_up_to(self.max_reply_bytes)
             .await

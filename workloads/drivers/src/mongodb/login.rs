@@ -69,7 +69,8 @@ impl Account {
                     String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).into()
                 }
             };
-            let (digest, salt) = (digest(mechanism), STANDARD.decode(salt)?);
+            let digest = digest(mechanism);
+            let salt = STANDARD.decode(salt)?;
             let mut key = vec![0; digest.size()];
             pbkdf2_hmac(password.as_bytes(), &salt, iterations, digest, &mut key)?;
             self.derived.replace((parameters, key));
@@ -84,7 +85,8 @@ impl Account {
             let found = text.split(',').find_map(|field| field.strip_prefix(name));
             found.map(String::from).ok_or("the challenge is incomplete")
         };
-        let (nonce, iterations) = (field(challenge, "r=")?, field(challenge, "i=")?.parse()?);
+        let nonce = field(challenge, "r=")?;
+        let iterations = field(challenge, "i=")?.parse()?;
         if !nonce.starts_with(&field(first, "r=")?) || !ITERATIONS.contains(&iterations) {
             return Err("the challenge has another nonce, or an unusual number of iterations".into());
         }
@@ -93,7 +95,8 @@ impl Account {
             let key = PKey::hmac(key)?;
             Signer::new(digest(mechanism), &key)?.sign_oneshot_to_vec(text.as_bytes())
         };
-        let (answer, key) = (format!("c=biws,r={nonce}"), hmac(&salted, "Client Key")?);
+        let answer = format!("c=biws,r={nonce}");
+        let key = hmac(&salted, "Client Key")?;
         let exchange = format!("{first},{challenge},{answer}");
         let signature = hmac(&hash(digest(mechanism), &key)?, &exchange)?;
         let proof = Vec::from_iter(key.iter().zip(signature).map(|(a, b)| a ^ b));

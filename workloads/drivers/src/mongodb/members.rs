@@ -112,7 +112,8 @@ impl Members {
 
     /// Returns the hosts that only `member` has named so far.
     fn learn(&self, member: &Member) -> Vec<Host> {
-        let (mut known, mut new) = (self.known.borrow_mut(), Vec::new());
+        let mut known = self.known.borrow_mut();
+        let mut new = Vec::new();
         for host in (member.texts("hosts").chain(member.texts("passives"))).filter_map(|it| Host::parse(it, 27017)) {
             if !known.contains(&host) && known.len() < self.url.hosts.len() + MAX_MEMBERS {
                 known.push(host.clone());
@@ -144,7 +145,9 @@ impl Members {
             return self.ask(self.url.host(0).clone(), None).await.2;
         }
         let known = self.known.borrow().clone();
-        let (started, mut unanswered, mut problem) = (Instant::now(), known.len(), None);
+        let started = Instant::now();
+        let mut unanswered = known.len();
+        let mut problem = None;
         let mut questions = FuturesUnordered::from_iter(known.into_iter().map(|host| self.ask(host, None)));
         while let Some((host, is_first, answer)) = questions.next().await {
             unanswered -= usize::from(is_first);

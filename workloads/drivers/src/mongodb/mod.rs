@@ -162,7 +162,8 @@ impl Collections {
 
     /// Returns the number in `field` of each document that `command` finds.
     async fn find(&mut self, mut command: Document, field: &str) -> Result<Vec<u64>, Failure> {
-        let (collection, mut numbers) = (command.get("find").cloned(), Vec::new());
+        let collection = command.get("find").cloned();
+        let mut numbers = Vec::new();
         loop {
             let reply = self.request(command).await?;
             let cursor = reply.get_document("cursor").map_err(invalid)?;

@@ -16,12 +16,14 @@ struct Fake {
 
 async fn serve(hello: Document) -> (String, Arc<Mutex<Fake>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, fake) = (listener.local_addr().unwrap(), Arc::<Mutex<Fake>>::default());
+    let address = listener.local_addr().unwrap();
+    let fake = Arc::<Mutex<Fake>>::default();
     fake.lock().unwrap().hello = hello;
     let shared = fake.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (mut stream, fake) = (Box::new(stream) as Stream, shared.clone());
+            let mut stream = Box::new(stream) as Stream;
+            let fake = shared.clone();
             tokio::spawn(async move {
                 while let Ok((id, _, command)) = receive(&mut stream).await {
                     let mut reply = doc! { "ok": 1.0, "n": 1, "cursor": { "id": 0_i64, "firstBatch": [] } };

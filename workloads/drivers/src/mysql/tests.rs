@@ -55,7 +55,8 @@ async fn statements(path: &str, product: &str) -> Vec<String> {
         connection.execute(Request::Remove).await.unwrap();
     };
     let server = async {
-        let (mut stream, mut seen) = (listener.accept().await.unwrap().0, Vec::<String>::new());
+        let mut stream = listener.accept().await.unwrap().0;
+        let mut seen = Vec::<String>::new();
         greet(&mut stream).await.unwrap();
         send(&mut stream, 2, OK).await;
         while let Some(packet) = receive(&mut stream).await.filter(|packet| packet.len() > 1) {

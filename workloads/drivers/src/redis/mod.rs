@@ -148,7 +148,8 @@ impl Redis {
     }
 
     async fn ask_sentinel(&self, sentinel: &Host) -> Result<Host, Failure> {
-        let (url, session) = (&self.url, Session::connect(sentinel, &self.url).await?);
+        let url = &self.url;
+        let session = Session::connect(sentinel, &self.url).await?;
         match &url.sentinel_password {
             own @ Some(_) => session.log_in(&url.sentinel_user, own).await?,
             // Sentinels often have no password, although their servers have one.
@@ -162,7 +163,8 @@ impl Redis {
     }
 
     async fn open(&self, attempt: usize) -> Result<Session, Failure> {
-        let (url, listed) = (&self.url, self.url.host(attempt));
+        let url = &self.url;
+        let listed = self.url.host(attempt);
         let host = match url.scheme {
             Scheme::Sentinel => self.ask_sentinel(listed).await?,
             _ => listed.clone(),

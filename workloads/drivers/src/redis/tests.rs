@@ -14,7 +14,8 @@ impl Server {
     /// Answers each command that begins with a text of `replies` with its reply, and all others with `OK`.
     async fn start(replies: Vec<(&'static str, String)>) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (port, commands) = (listener.local_addr().unwrap().port(), Arc::new(Mutex::new(Vec::new())));
+        let port = listener.local_addr().unwrap().port();
+        let commands = Arc::new(Mutex::new(Vec::new()));
         let seen = commands.clone();
         let serve = async move {
             while let Ok((stream, _)) = listener.accept().await {

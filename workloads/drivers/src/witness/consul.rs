@@ -53,7 +53,8 @@ impl Listing for Consul {
 
     async fn watch(&self) -> Option<Notices> {
         let prefix = utf8_percent_encode(self.scope.prefix(), NON_ALPHANUMERIC);
-        let (api, path) = (self.api.clone(), format!("/v1/kv/{prefix}?keys"));
+        let api = self.api.clone();
+        let path = format!("/v1/kv/{prefix}?keys");
         let first = next_index(&api, &path, 0).await?;
         let notices = stream::unfold((api, path, first), |(api, path, known)| async move {
             let index = next_index(&api, &path, known).await?;

@@ -159,9 +159,11 @@ impl Listing for Etcd {
         let mut entries = Vec::from_iter(items(&reply["kvs"]));
         entries.sort_by_key(|entry| number(&entry["create_revision"]));
         self.read_details(&entries, &reply["header"]["revision"]).await?;
-        let (mut locks, mut keys) = (Vec::<Held<Entry>>::new(), BTreeSet::new());
+        let mut locks = Vec::<Held<Entry>>::new();
+        let mut keys = BTreeSet::new();
         for entry in entries {
-            let (path, version) = (decoded(&entry["key"]), version(entry));
+            let path = decoded(&entry["key"]);
+            let version = version(entry);
             let (lease, holder) = self.details.get(&version).copied().unwrap_or_default();
             // The client for Node writes the lease as a decimal number.
             let suffixes = [format!("/{lease:x}"), format!("/{lease}")];
@@ -227,7 +229,8 @@ mod tests {
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             [(); 2].map(|()| {
-                let (mut request, mut byte) = (String::new(), [0]);
+                let mut request = String::new();
+                let mut byte = [0];
                 while !request.ends_with('}') {
                     stream.read_exact(&mut byte).unwrap();
                     request.push(byte[0].into());

@@ -44,9 +44,11 @@ impl Listing for Leases {
     async fn list(&mut self) -> Result<Vec<Held<Value>>, Failure> {
         let list = self.api.ask(PATH).await?;
         let held = |lease: &Value| {
-            let (about, spec) = (&lease["metadata"], &lease["spec"]);
+            let about = &lease["metadata"];
+            let spec = &lease["spec"];
             let key = format!("{}/{}", text(&about["namespace"]), text(&about["name"]));
-            let (identity, seconds) = (text(&spec["holderIdentity"]), spec["leaseDurationSeconds"].as_u64());
+            let identity = text(&spec["holderIdentity"]);
+            let seconds = spec["leaseDurationSeconds"].as_u64();
             (!identity.is_empty() && key.starts_with(self.scope.prefix())).then(|| Held {
                 handle: json!({"uid": about["uid"], "resourceVersion": about["resourceVersion"]}),
                 is_named: self.scope.is_whole_name(&key),

@@ -67,11 +67,10 @@ impl Leases {
     }
 
     fn lease(&self, database: &str, collection: &str, row: &Document, now: DateTime) -> Option<Held<Ending>> {
-        let (id, holder) = (row.get_str("_id").ok()?, row.get_str("lockedBy").ok()?);
-        let (key, until) = (
-            format!("{database}/{collection}/{id}"),
-            *row.get_datetime("lockUntil").ok()?,
-        );
+        let id = row.get_str("_id").ok()?;
+        let holder = row.get_str("lockedBy").ok()?;
+        let key = format!("{database}/{collection}/{id}");
+        let until = *row.get_datetime("lockUntil").ok()?;
         let left = u64::try_from(until.timestamp_millis().saturating_sub(now.timestamp_millis())).ok()?;
         // The release of ShedLock also keeps the document.
         let update = doc! {
@@ -110,7 +109,8 @@ impl Listing for Leases {
         if !hello.get_bool("ismaster").unwrap_or_default() {
             return Err(refused("the server is a replica"));
         }
-        let (now, mut leases) = (*hello.get_datetime("localTime").map_err(refused)?, Vec::new());
+        let now = *hello.get_datetime("localTime").map_err(refused)?;
+        let mut leases = Vec::new();
         for database in self.databases().await? {
             let command = doc! { "listCollections": 1, "nameOnly": true };
             let collections = names(first_batch(&self.session.request(&database, command).await?));

@@ -110,7 +110,8 @@ impl<H> View<H> {
             true => event(&held, LockChange::Expired),
             false => event(&held, LockChange::Ended),
         };
-        let (mut old, mut events) = (std::mem::take(&mut self.locks), Vec::new());
+        let mut old = std::mem::take(&mut self.locks);
+        let mut events = Vec::new();
         for mut held in list {
             if self.locks.contains_key(&held.key) {
                 continue;
@@ -173,7 +174,8 @@ pub(super) fn too_many(what: &str) -> Failure {
 impl<L: Listing> Source for Polled<L> {
     fn read(&mut self) -> Pending<'_, Vec<LockEvent>> {
         Box::pin(async move {
-            let (asked, list) = (Instant::now(), self.0.list().await?);
+            let asked = Instant::now();
+            let list = self.0.list().await?;
             match list.len() > MAX_LOCKS {
                 true => Err(too_many("locks")),
                 false => Ok(self.1.update(list, asked, Instant::now())),
@@ -204,7 +206,8 @@ impl<L: Listing> Source for Polled<L> {
 
     fn changed(&mut self, heartbeat: Option<Duration>) -> Pending<'_, ()> {
         Box::pin(async move {
-            let (Polled(listing, view, watch), start) = (self, Instant::now());
+            let Polled(listing, view, watch) = self;
+            let start = Instant::now();
             match (&*watch, heartbeat) {
                 (Watch::Open(_), _) => watch.changed(start + INTERVAL).await,
                 // The next list shows what has changed before the watch began.
@@ -239,7 +242,8 @@ mod tests {
 
     /// Each step has its time in milliseconds, and the lock.
     fn changes(steps: Vec<(u64, Option<Held>)>) -> Vec<LockChange> {
-        let (mut view, start) = (View::default(), Instant::now());
+        let mut view = View::default();
+        let start = Instant::now();
         let events = steps.into_iter().flat_map(|(time, held)| {
             let now = start + Duration::from_millis(time);
             view.update(Vec::from_iter(held), now, now)
@@ -270,7 +274,8 @@ mod tests {
 
     #[test]
     fn a_server_is_asked_rarely_only_until_its_first_lock() {
-        let (mut view, now) = (View::default(), Instant::now());
+        let mut view = View::default();
+        let now = Instant::now();
         let mut after = |lists, held: Option<Held>| {
             (0..lists).for_each(|_| drop(view.update(Vec::from_iter(held.clone()), now, now)));
             view.interval(Duration::from_millis(1500)).as_millis()

@@ -40,7 +40,8 @@ impl Api {
     /// The password of `url` is the bearer token.
     pub fn new(url: &str) -> Result<Api, Failure> {
         let url = url::Url::parse(url).map_err(refused)?;
-        let (origin, mut client) = (url.origin().ascii_serialization(), HttpClient::default());
+        let origin = url.origin().ascii_serialization();
+        let mut client = HttpClient::default();
         client.token = account(&url).map(|(_, password)| password);
         Ok(Api { origin, client })
     }
@@ -57,7 +58,8 @@ impl Api {
     }
 
     pub async fn send(&self, method: &str, path: &str, body: Option<Value>) -> Result<Value, Failure> {
-        let (url, body) = (format!("{}{path}", self.origin), body.map(|body| body.to_string()));
+        let url = format!("{}{path}", self.origin);
+        let body = body.map(|body| body.to_string());
         let response = self.client.send(method, &url, body.as_deref()).await?;
         match (response.status, response.bytes_up_to(MAX_BYTES).await?) {
             (200..300, page) => serde_json::from_slice(&page).map_err(|_| refused(format!("{url} returns no JSON"))),

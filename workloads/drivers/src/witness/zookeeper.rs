@@ -81,7 +81,9 @@ impl Listing for ZooKeeper {
     async fn list(&mut self) -> Result<Vec<Held<(String, i64)>>, Failure> {
         self.client.sync("/").await.map_err(refused)?;
         let prefix = self.scope.prefix();
-        let (mut paths, mut next, mut locks) = (vec!["/".to_string()], 0, Vec::new());
+        let mut paths = vec!["/".to_string()];
+        let mut next = 0;
+        let mut locks = Vec::new();
         while let Some(path) = paths.get(next).cloned() {
             next += 1;
             let Some((children, stat)) = optional(self.client.get_children(&path).await)? else {

@@ -155,8 +155,11 @@ struct Clock {
 
 impl Clock {
     fn new() -> Clock {
-        let (start, last) = (Instant::now(), Nanos::ZERO);
-        Clock { start, last }
+        let start = Instant::now();
+        Clock {
+            start,
+            last: Nanos::ZERO,
+        }
     }
 
     /// Returns the time since the driver started.
@@ -219,7 +222,8 @@ impl Driver {
         let now = self.clock.now();
         self.protocol
             .set_wall_time(UNIX_EPOCH.elapsed().unwrap_or_default().into());
-        let (mut outputs, mut unsynced) = (Vec::new(), Vec::new());
+        let mut outputs = Vec::new();
+        let mut unsynced = Vec::new();
         self.protocol.step(now, input, &mut outputs);
         for output in outputs {
             if let Output::Persist(record) = output {

@@ -35,7 +35,8 @@ mod tests {
     use super::*;
 
     fn check(chunks: &[&str], expect: &[&str]) {
-        let (mut lines, mut found) = (LineBuffer::default(), Vec::new());
+        let mut lines = LineBuffer::default();
+        let mut found = Vec::new();
         for chunk in chunks {
             lines
                 .feed(chunk.as_bytes(), |l| found.push(String::from_utf8(l.to_vec()).unwrap()))

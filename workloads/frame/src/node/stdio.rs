@@ -137,7 +137,8 @@ fn write_all(mut queue: mpsc::Receiver<QueuedLine>, mut output: impl Write) {
 }
 
 fn read_all(mut input: impl Read, requests: mpsc::Sender<Request>, refusals: LineSender) {
-    let (mut lines, mut buffer) = (lines::LineBuffer::default(), [0; 8192]);
+    let mut lines = lines::LineBuffer::default();
+    let mut buffer = [0; 8192];
     loop {
         let n = match input.read(&mut buffer) {
             Ok(0) => return,

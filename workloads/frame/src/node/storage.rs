@@ -146,7 +146,8 @@ impl Incoming {
     /// Adds received bytes to the buffer, and returns the requests that are now complete. If a line is invalid, the
     /// returned string describes the error.
     fn feed(&mut self, bytes: &[u8]) -> (Vec<(Name, StoreRequest)>, Option<String>) {
-        let (mut requests, mut error) = (Vec::new(), None);
+        let mut requests = Vec::new();
+        let mut error = None;
         let writer = &mut self.writer;
         let fed = self.lines.feed(bytes, |line| {
             if error.is_some() {

@@ -103,7 +103,8 @@ async fn check(fenced: bool, expect: [StoreResult; 3]) {
 
 #[tokio::test]
 async fn a_fenced_storage_rejects_a_stale_token() {
-    let (one, two) = (StoreResult::Accepted { seq: 1 }, StoreResult::Accepted { seq: 2 });
+    let one = StoreResult::Accepted { seq: 1 };
+    let two = StoreResult::Accepted { seq: 2 };
     check(true, [one, StoreResult::Rejected { highest: Token(2) }, two]).await;
 }
 
@@ -201,7 +202,8 @@ async fn a_request_uses_at_most_one_connection() {
 /// Reads `n` lines from a connection, or fewer lines if the connection is closed.
 async fn read_lines(stream: &mut TcpStream, n: usize) -> Vec<String> {
     use tokio::io::AsyncBufReadExt;
-    let (mut input, mut found) = (tokio::io::BufReader::new(stream).lines(), Vec::new());
+    let mut input = tokio::io::BufReader::new(stream).lines();
+    let mut found = Vec::new();
     while found.len() < n {
         match input.next_line().await {
             Ok(Some(line)) => found.push(line),

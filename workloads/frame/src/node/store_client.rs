@@ -52,7 +52,8 @@ impl StoreClient {
         let running = link.clone();
         let task = tokio::spawn(async move {
             let reader = || {
-                let (mut lines, sender) = (LineBuffer::default(), sender.clone());
+                let mut lines = LineBuffer::default();
+                let sender = sender.clone();
                 move |bytes: &[u8]| take(&mut lines, bytes, &sender)
             };
             running.run(reader).await;

@@ -15,7 +15,8 @@ async fn listen() -> (TcpListener, SocketAddr) {
 }
 
 async fn pair() -> (Transport, Transport, BTreeMap<Name, SocketAddr>) {
-    let ((first, a), (second, b)) = (listen().await, listen().await);
+    let (first, a) = listen().await;
+    let (second, b) = listen().await;
     let peers = BTreeMap::from([(name(1), a), (name(2), b)]);
     let one = Transport::start(name(1), first, &peers);
     let two = Transport::start(name(2), second, &peers);

@@ -238,7 +238,8 @@ fn encode_all<R: AsRef<[u8]>>(records: &[R]) -> Result<Vec<u8>> {
 
 /// Returns all records in `bytes`, and the offset at which the last valid record ends.
 fn scan(bytes: &[u8]) -> Result<(Vec<Vec<u8>>, usize)> {
-    let (mut records, mut at) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut at = 0;
     while at < bytes.len() {
         match frame::decode(&bytes[at..]) {
             Ok(payload) => {

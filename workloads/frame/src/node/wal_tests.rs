@@ -66,7 +66,8 @@ fn appended_records_survive_a_restart() {
 fn a_truncated_log_keeps_all_whole_records() {
     for seed in 0..4 {
         let records = records(seed);
-        let (bytes, ends) = (encode_all(&records).unwrap(), ends(&records));
+        let bytes = encode_all(&records).unwrap();
+        let ends = ends(&records);
         for cut in 0..=bytes.len() {
             let whole = ends.iter().filter(|end| **end <= cut).count();
             assert_eq!(
@@ -82,7 +83,8 @@ fn a_truncated_log_keeps_all_whole_records() {
 fn a_flipped_bit_before_the_tail_is_an_error_with_its_offset() {
     for seed in 0..2 {
         let records = records(seed);
-        let (bytes, ends) = (encode_all(&records).unwrap(), ends(&records));
+        let bytes = encode_all(&records).unwrap();
+        let ends = ends(&records);
         for bit in 0..bytes.len() * 8 {
             let mut hurt = bytes.clone();
             hurt[bit / 8] ^= 1 << (bit % 8);
@@ -305,7 +307,8 @@ proptest! {
         ),
     ) {
         let dir = tempfile::tempdir().unwrap();
-        let (mut known, mut generation) = (Vec::new(), 0);
+        let mut known = Vec::new();
+        let mut generation = 0;
         for (operations, last, crash) in &incarnations {
             let (mut wal, found) = open_unwinding(dir.path());
             prop_assert_eq!(&found.records, &known);

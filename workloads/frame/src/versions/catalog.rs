@@ -209,7 +209,8 @@ impl Catalog {
 
 fn parse<T: DeserializeOwned>(files: &Files, name: &str, folder: &Path) -> Result<T> {
     toml::from_slice(files.get(name).unwrap_or_default()).map_err(|error| {
-        let (file, error) = (folder.join(name), error.to_string());
+        let file = folder.join(name);
+        let error = error.to_string();
         FetchError::Invalid(format!("invalid file {}:\n{}", file.display(), error.trim_end()))
     })
 }

@@ -74,7 +74,8 @@ Exit codes: 0 installed, 1 failed, 2 invalid arguments, 130 interrupted.";
             Some(path) if path.contains('/') || path == "." => Some(catalog.add_client(path.as_ref())?),
             name => name.clone(),
         };
-        let (version, named) = (self.program_version.as_deref(), name.as_deref());
+        let version = self.program_version.as_deref();
+        let named = name.as_deref();
         if let Some(name) = named.filter(|_| self.pin) {
             return installer.pin(catalog.find(name, version)?);
         }

@@ -21,13 +21,15 @@ impl Files {
     }
 
     pub(crate) fn read(folder: &Path) -> Result<Files> {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         let names = files_below(folder).at(folder)?;
         for name in &names {
             let path = folder.join(name);
             bytes += path.metadata().at(&path)?.len();
             if bytes > MAX_BYTES {
-                let (folder, megabytes) = (folder.display(), MAX_BYTES >> 20);
+                let folder = folder.display();
+                let megabytes = MAX_BYTES >> 20;
                 return Err(FetchError::Invalid(format!(
                     "{folder} is larger than {megabytes} MB: keep only sources and lock files in this folder"
                 )));

@@ -100,7 +100,8 @@ impl<'a> Installer<'a> {
         if !locks.exists() {
             (self.report)(&format!("{program}: pinning"));
             self.with_job(program, &self.cache.join(&program.name), |job| {
-                let (pinned, parent) = (job.work.join("pinned"), locks.with_file_name(""));
+                let pinned = job.work.join("pinned");
+                let parent = locks.with_file_name("");
                 (steps(program.builder()).pin)(job, &pinned)?;
                 fs::create_dir_all(&parent).at(&parent)?;
                 fs::rename(pinned, &locks).at(&locks)
@@ -124,7 +125,8 @@ impl<'a> Installer<'a> {
     }
 
     fn install_exclusively(&self, program: &Program) -> Result<()> {
-        let (folder, _lock) = (self.folder(program), self.lock(program)?);
+        let folder = self.folder(program);
+        let _lock = self.lock(program)?;
         if self.is_installed(program) {
             return Ok(());
         }
@@ -140,7 +142,8 @@ impl<'a> Installer<'a> {
         if !program.is_listed {
             self.pin_in_cache(program)?;
         }
-        let (steps, program) = (steps(program.builder()), &*self.with_locks(program)?);
+        let steps = steps(program.builder());
+        let program = &*self.with_locks(program)?;
         steps
             .lock_files
             .iter()
@@ -209,7 +212,8 @@ impl<'a> Installer<'a> {
             ))
         })?;
         let path = folder.join(".lock");
-        let (file, mut has_waited) = (File::create(&path).at(&path)?, false);
+        let file = File::create(&path).at(&path)?;
+        let mut has_waited = false;
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(file),
@@ -237,7 +241,8 @@ fn with_name(program: &Program, error: FetchError) -> FetchError {
 /// Returns a hash of all inputs of the build. If the hash changes, the program is installed again. Caches outlive
 /// releases, so the format of the hashed text must not change.
 fn input_hash(program: &Program) -> String {
-    let (steps, build) = (steps(program.builder()), &program.build);
+    let steps = steps(program.builder());
+    let build = &program.build;
     let packages = build.packages.join("', '");
     let mut hasher = Sha256::new_with_prefix(format!("(['{packages}'], '{}')", build.linker_flags));
     (steps.inputs)(program).into_iter().for_each(|file| hasher.update(file));

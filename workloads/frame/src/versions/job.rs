@@ -42,7 +42,8 @@ impl Job<'_> {
     pub(crate) fn run(&self, command: &mut Command) -> Result<String> {
         let words = [command.get_program()].into_iter().chain(command.get_args());
         let words = Vec::from_iter(words.map(|word| word.to_string_lossy().into_owned()));
-        let (out, err) = (self.work.join("stdout"), self.work.join("stderr"));
+        let out = self.work.join("stdout");
+        let err = self.work.join("stderr");
         command.stdin(Stdio::null()).process_group(0);
         command.stdout(File::create(&out).at(&out)?);
         command.stderr(File::create(&err).at(&err)?);
@@ -57,14 +58,16 @@ impl Job<'_> {
         }
         let output = read(&out)? + &read(&err)?;
         let lines = Vec::from_iter(output.lines());
-        let (command, tail) = (words.join(" "), lines[lines.len().saturating_sub(15)..].join("\n"));
+        let command = words.join(" ");
+        let tail = lines[lines.len().saturating_sub(15)..].join("\n");
         Err(FetchError::Failed(format!(
             "failed to run `{command}` ({status}):\n{tail}"
         )))
     }
 
     fn wait(&self, mut child: Child, name: &str) -> Result<ExitStatus> {
-        let (began, mut next_report) = (Instant::now(), PROGRESS_INTERVAL);
+        let began = Instant::now();
+        let mut next_report = PROGRESS_INTERVAL;
         loop {
             if let Err(interrupted) = check_interrupt() {
                 // The child is not reaped yet, so no other process group can have its id.
@@ -108,7 +111,8 @@ impl Job<'_> {
     }
 
     pub(crate) fn verify(&self, file: &Path, origin: &str) -> Result<()> {
-        let (name, actual) = (file_name(file), sha256(file)?);
+        let name = file_name(file);
+        let actual = sha256(file)?;
         match self.pinned_hashes()?.remove(&name) {
             Some(expected) if expected == actual => Ok(()),
             expected => Err(FetchError::Failed(format!(
@@ -146,7 +150,8 @@ impl Job<'_> {
 
     /// Makes `file` the executable of the program that is installed in `folder`.
     pub(crate) fn publish(&self, file: &Path, folder: &Path) -> Result<()> {
-        let (partial, bin) = (folder.join("partial"), folder.join("bin"));
+        let partial = folder.join("partial");
+        let bin = folder.join("bin");
         fs::create_dir_all(&bin).at(&bin)?;
         fs::copy(file, &partial).at(file)?;
         set_mode(&partial, 0o755)?;
@@ -197,7 +202,9 @@ pub(crate) fn hex(hasher: Sha256) -> String {
 }
 
 pub(crate) fn sha256(path: &Path) -> Result<String> {
-    let (mut file, mut hasher, mut buffer) = (File::open(path).at(path)?, Sha256::new(), vec![0; 1 << 16]);
+    let mut file = File::open(path).at(path)?;
+    let mut hasher = Sha256::new();
+    let mut buffer = vec![0; 1 << 16];
     loop {
         match file.read(&mut buffer).at(path)? {
             0 => return Ok(hex(hasher)),

@@ -1,7 +1,8 @@
 /// Returns the relative paths of all files below `root` in sorted order, without hidden files and build results.
 /// Follows symbolic links. The build script includes this file too.
 pub(crate) fn files_below(root: &std::path::Path) -> std::io::Result<Vec<String>> {
-    let (mut files, mut folders) = (Vec::new(), vec![String::new()]);
+    let mut files = Vec::new();
+    let mut folders = vec![String::new()];
     while let Some(folder) = folders.pop() {
         for entry in root.join(&folder).read_dir()? {
             let entry = entry?;

@@ -178,7 +178,8 @@ impl Algorithm for Member {
             return self.win(cx);
         }
         cx.send(higher, &Message::Election);
-        (self.state, self.deadline) = (State::AwaitingOk, cx.now + self.timers.timeout);
+        self.state = State::AwaitingOk;
+        self.deadline = cx.now + self.timers.timeout;
     }
 
     fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
@@ -190,7 +191,8 @@ impl Algorithm for Member {
                 }
             }
             Message::Ok if self.state == State::AwaitingOk => {
-                (self.state, self.deadline) = (State::AwaitingCoordinator, cx.now + self.timers.timeout * 2);
+                self.state = State::AwaitingCoordinator;
+                self.deadline = cx.now + self.timers.timeout * 2;
             }
             Message::Ok => {}
             Message::Coordinator { epoch } => self.receive_coordinator(cx, from, epoch),

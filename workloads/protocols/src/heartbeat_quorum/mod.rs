@@ -99,7 +99,8 @@ impl Member {
 
     fn follow(&mut self, cx: &mut Context, leader: Option<NodeId>, why: &str) {
         cx.step_down(why);
-        (self.leader, self.deadline) = (leader, cx.random_deadline(self.timers.timeout));
+        self.leader = leader;
+        self.deadline = cx.random_deadline(self.timers.timeout);
     }
 
     fn count_vote(&mut self, cx: &mut Context, from: NodeId) {
@@ -119,7 +120,8 @@ impl Member {
             if self.mutant != Some(Mutant::KeepOldAnswers) {
                 self.supporters = BTreeSet::from([cx.id]);
             }
-            (self.round, self.round_end) = (self.round + 1, cx.now + self.timers.timeout);
+            self.round = self.round + 1;
+            self.round_end = cx.now + self.timers.timeout;
         }
         self.deadline = self.round_end.min(cx.now + self.timers.heartbeat);
         cx.broadcast(&Message::Heartbeat {
@@ -139,7 +141,8 @@ impl Algorithm for Member {
     fn campaign(&mut self, cx: &mut Context) {
         let epoch = self.durable.epoch + 1;
         self.save(cx, epoch, Some(cx.id));
-        (self.leader, self.deadline) = (Some(cx.id), cx.random_deadline(self.timers.timeout));
+        self.leader = Some(cx.id);
+        self.deadline = cx.random_deadline(self.timers.timeout);
         if self.mutant != Some(Mutant::KeepOldVotes) {
             self.supporters.clear();
         }
@@ -155,7 +158,8 @@ impl Algorithm for Member {
             self.follow(cx, None, "saw a higher epoch");
             self.save(cx, epoch, matches!(message, RequestVote { .. }).then_some(from));
         }
-        let (is_current, epoch) = (epoch == self.durable.epoch, self.durable.epoch);
+        let is_current = epoch == self.durable.epoch;
+        let epoch = self.durable.epoch;
         match message {
             RequestVote { .. } => {
                 let is_free = self.durable.vote.is_none_or(|vote| vote == from);

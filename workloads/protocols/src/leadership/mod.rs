@@ -249,7 +249,8 @@ impl Leadership {
 
     fn send(&mut self, now: Nanos, purpose: Purpose, out: &mut Vec<Output>) {
         self.last_id += 1;
-        let (id, due) = (self.last_id, now + self.timeout);
+        let id = self.last_id;
+        let due = now + self.timeout;
         let what = match purpose {
             Purpose::FirstRead { token } | Purpose::CheckJob { token, .. } => {
                 StoreOp::ReadNewest { token: Some(token) }

@@ -48,7 +48,8 @@ impl Candidate {
         } else if token < self.token || self.renewed.is_none_or(|renewed| sent < renewed) {
             return;
         }
-        (self.token, self.renewed) = (token, Some(sent));
+        self.token = token;
+        self.renewed = Some(sent);
         cx.emit_event(UnsolicitedEvent::Renewed {
             ttl_ms: millis(self.settings.ttl),
         });
@@ -77,7 +78,10 @@ impl Algorithm for Candidate {
     }
 
     fn campaign(&mut self, cx: &mut Context) {
-        let (owner, token, duration, sent) = (self.owner, self.token, self.settings.ttl, cx.now);
+        let owner = self.owner;
+        let token = self.token;
+        let duration = self.settings.ttl;
+        let sent = cx.now;
         self.next_request = sent + Nanos(duration.0 / REQUESTS_PER_TTL);
         let request = match self.renewed {
             Some(_) => Message::Renew { owner, token, sent },

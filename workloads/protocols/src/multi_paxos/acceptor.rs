@@ -34,7 +34,10 @@ impl Acceptor {
                 Record::Accepted(_) if mutant == Some(Mutant::ForgetAccepted) => {}
                 Record::Promised(ballot) => acceptor.promised = ballot,
                 Record::Accepted(proposal) => drop(acceptor.accepted.insert(proposal.slot, proposal)),
-                Record::Snapshot(state) => (acceptor.applied, acceptor.compacted) = (state, state.index),
+                Record::Snapshot(state) => {
+                    acceptor.applied = state;
+                    acceptor.compacted = state.index;
+                }
             }
         }
         acceptor

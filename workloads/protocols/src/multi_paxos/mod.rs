@@ -72,7 +72,8 @@ impl Member {
         if let Some(proposer) = self.proposer.take() {
             proposer.abandon_pending_requests(cx);
         }
-        (self.leader, self.deadline) = (leader, cx.random_deadline(self.timers.timeout));
+        self.leader = leader;
+        self.deadline = cx.random_deadline(self.timers.timeout);
     }
 
     fn observe_ballot(&mut self, cx: &mut Context, ballot: u64) {
@@ -107,7 +108,8 @@ impl Member {
         if proposer.record_promise(from, accepted) {
             cx.become_leader(proposer.ballot);
             proposer.repropose_and_fill_gaps(cx, &mut self.acceptor);
-            (self.deadline, self.next_quorum_check) = (cx.now + self.timers.heartbeat, cx.now);
+            self.deadline = cx.now + self.timers.heartbeat;
+            self.next_quorum_check = cx.now;
         }
     }
 
@@ -141,7 +143,8 @@ impl Algorithm for Member {
             _ => cx.next_unique_epoch(self.acceptor.promised),
         };
         self.observe_ballot(cx, ballot);
-        (self.leader, self.proposer) = (Some(cx.id), Some(Proposer::new(cx, ballot, self.mutant)));
+        self.leader = Some(cx.id);
+        self.proposer = Some(Proposer::new(cx, ballot, self.mutant));
         let applied = self.acceptor.applied.index;
         cx.broadcast(&Message::Prepare { ballot, applied });
         self.receive_promise(cx, cx.id, self.acceptor.unapplied_proposals().collect(), None);

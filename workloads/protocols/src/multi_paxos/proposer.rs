@@ -65,8 +65,12 @@ impl Proposer {
     }
 
     pub fn propose(&mut self, cx: &mut Context, own: &mut Acceptor, command: Command, request: Option<u64>) {
-        let (ballot, slot) = (self.ballot, own.applied.index + 1 + self.pending.len() as u64);
-        let proposal = Proposal { ballot, slot, command };
+        let slot = own.applied.index + 1 + self.pending.len() as u64;
+        let proposal = Proposal {
+            ballot: self.ballot,
+            slot,
+            command,
+        };
         own.accept(cx, proposal);
         cx.broadcast(&Message::Accept(proposal));
         self.pending.push_back(Pending {

@@ -409,7 +409,8 @@ impl Raft {
             if self.is(Mutant::SkipWrites) && !self.is_leader() {
                 self.state.value = None;
             }
-            let (term, digest) = (entry.term, self.state.digest);
+            let term = entry.term;
+            let digest = self.state.digest;
             self.emit(Effect::Applied { index, term, digest });
             if let Role::Leader(leader_state) = &mut self.role
                 && let Some(id) = leader_state.proposals.remove(&index)
@@ -434,7 +435,8 @@ impl Raft {
     pub(super) fn save_all(&mut self) {
         self.membership = self.log.membership();
         let snapshot = *self.log.snapshot();
-        let (term, vote) = (self.term, self.vote);
+        let term = self.term;
+        let vote = self.vote;
         let mut records = vec![WalRecord::Snapshot(snapshot), WalRecord::Vote { term, vote }];
         if self.is(Mutant::SnapshotWithoutTerm) {
             records.pop();
@@ -476,7 +478,8 @@ impl Raft {
 
     fn save_vote(&mut self) {
         if std::mem::take(&mut self.is_vote_unsaved) {
-            let (term, vote) = (self.term, self.vote);
+            let term = self.term;
+            let vote = self.vote;
             self.effects.push(Effect::Persist(WalRecord::Vote { term, vote }));
         }
     }

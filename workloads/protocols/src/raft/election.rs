@@ -45,7 +45,8 @@ impl Raft {
 
     /// Sends vote requests to all members that have not answered yet.
     pub(super) fn request_votes(&mut self, now: Nanos) {
-        let (last_index, last_term) = (self.log.last_index(), self.log.last_term());
+        let last_index = self.log.last_index();
+        let last_term = self.log.last_term();
         let (term, votes, body) = match &mut self.role {
             Role::PreCandidate(votes) => (self.term + 1, votes, Body::PreVote { last_index, last_term }),
             Role::Candidate(votes) => {

@@ -37,13 +37,16 @@ impl Raft {
     fn store_entries(&mut self, prev_index: u64, prev_term: u64, entries: &[Entry], commit: u64) -> AppendResult {
         let end = prev_index + entries.len() as u64;
         let snapshot = *self.log.snapshot();
-        let (mut prev, mut term, mut entries) = (prev_index, prev_term, entries);
+        let mut prev = prev_index;
+        let mut term = prev_term;
+        let mut entries = entries;
         if let Some(behind) = snapshot.index.checked_sub(prev_index).filter(|n| *n > 0) {
             // Entries that the snapshot already contains are committed, so they need no comparison.
             let Some(at_snapshot) = entries.get(behind as usize - 1) else {
                 return AppendResult::Matched(end);
             };
-            (prev, term) = (snapshot.index, at_snapshot.term);
+            prev = snapshot.index;
+            term = at_snapshot.term;
             entries = &entries[behind as usize..];
         }
         if self.is(Mutant::CommitUnchecked) && self.log.term_at(prev).is_some_and(|own| own != term) {
@@ -90,7 +93,8 @@ impl Raft {
             .zip(entries)
             .take_while(|(index, entry)| self.log.term_at(*index) == Some(entry.term))
             .count();
-        let (prev, fresh) = (prev + known as u64, &entries[known..]);
+        let prev = prev + known as u64;
+        let fresh = &entries[known..];
         if fresh.is_empty() && !(self.is(Mutant::AlwaysTruncate) && prev < self.log.last_index()) {
             return;
         }

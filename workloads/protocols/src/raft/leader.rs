@@ -159,7 +159,8 @@ impl Raft {
         {
             let floor = confirm.map_or(0, |(index, _)| index);
             self.invariant(state.index >= floor, "a read waits until its index is applied");
-            let (value, index) = (state.value, state.index);
+            let value = state.value;
+            let index = state.index;
             self.complete(id, RequestOutcome::Value { value, index });
         }
     }
@@ -302,7 +303,8 @@ impl Raft {
     }
 
     pub(super) fn on_append_reply(&mut self, now: Nanos, from: Name, round: u64, result: AppendResult) {
-        let (last, mutant) = (self.log.last_index(), self.mutant.is_some());
+        let last = self.log.last_index();
+        let mutant = self.mutant.is_some();
         let Some(leader_state) = self.leader_state() else {
             return;
         };
@@ -395,7 +397,8 @@ impl Raft {
         };
         let count = leader_state.followers.values().len() + usize::from(self.is_voter(self.name));
         // A small cluster needs no allocation.
-        let (mut small, mut large) = ([own; 8], Vec::new());
+        let mut small = [own; 8];
+        let mut large = Vec::new();
         let values = small.get_mut(..count).unwrap_or_else(|| {
             large.resize(count, own);
             &mut large

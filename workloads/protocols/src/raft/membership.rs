@@ -56,7 +56,8 @@ impl Raft {
 
     /// Updates the leader's list of followers after a membership change.
     pub(super) fn update_followers(&mut self, now: Nanos) {
-        let (peers, last) = (self.voting_peers(), self.log.last_index());
+        let peers = self.voting_peers();
+        let last = self.log.last_index();
         let Role::Leader(leader) = &mut self.role else { return };
         leader.followers.extract_if(|peer, _| !peers.contains(peer));
         // The replies of the removed server may still be in the network.
@@ -72,10 +73,14 @@ impl Raft {
         let (round, result) = match message.body {
             Body::InstallSnapshot { state, round } if state.membership.change >= self.generation => {
                 // The old server may have voted in this term, so the new server votes only for the leader.
-                (self.term, self.vote) = (message.term, Some(from));
-                (self.log, self.state, self.commit) = (Log::from_snapshot(state), state, state.index);
+                self.term = message.term;
+                self.vote = Some(from);
+                self.log = Log::from_snapshot(state);
+                self.state = state;
+                self.commit = state.index;
                 if self.is(Mutant::JoinWithoutState) {
-                    (self.state.value, self.state.digest) = (None, 0);
+                    self.state.value = None;
+                    self.state.digest = 0;
                 }
                 // This write also removes the records of the old server.
                 self.save_all();

@@ -145,7 +145,8 @@ impl PersistentState {
                 .map_err(|why| format!("read raft record {n}: {why}; a member with a broken log must not vote"))?;
         }
         if durable.log.last_term() > durable.term {
-            let (entry, term) = (durable.log.last_term(), durable.term);
+            let entry = durable.log.last_term();
+            let term = durable.term;
             return Err(format!(
                 "read raft records: an entry of term {entry}, but the term is {term}"
             ));
@@ -163,7 +164,8 @@ impl PersistentState {
                 self.vote = vote;
             }
             WalRecord::Append { prev, entries } => {
-                let (first, last) = (self.log.snapshot().index, self.log.last_index());
+                let first = self.log.snapshot().index;
+                let last = self.log.last_index();
                 let Some(mut term) = self.log.term_at(prev) else {
                     return Err(format!(
                         "entries after {prev}, but the log reaches from {first} to {last}"
@@ -241,7 +243,8 @@ mod tests {
             };
             3
         ];
-        let (last_index, last_term) = (300, 5);
+        let last_index = 300;
+        let last_term = 5;
         let body = [
             Body::PreVote { last_index, last_term },
             Body::RequestVote {

@@ -133,7 +133,8 @@ impl Member {
 
     fn participate(&mut self, cx: &mut Context) {
         self.step_down(cx, "a new election has started");
-        (self.leader, self.is_participant) = (cx.id, true);
+        self.leader = cx.id;
+        self.is_participant = true;
         self.election_deadline = match self.mutant {
             Some(Mutant::NoRetry) => Nanos::MAX,
             _ => cx.random_deadline(self.timers.timeout),
@@ -142,7 +143,8 @@ impl Member {
 
     /// Records `leader` as the current leader, and sends COORDINATOR to the successor.
     fn announce(&mut self, cx: &mut Context, origin: NodeId, leader: NodeId) {
-        (self.leader, self.is_participant) = (leader, false);
+        self.leader = leader;
+        self.is_participant = false;
         self.election_deadline = cx.random_deadline(self.timers.timeout);
         if leader == cx.id {
             cx.become_leader(0);
@@ -207,7 +209,8 @@ impl Algorithm for Member {
                 cx.send(self.successors.next_ping_targets(), &Message::Ping);
             }
             if cx.is_leader() {
-                let (origin, leader) = (cx.id, cx.id);
+                let origin = cx.id;
+                let leader = cx.id;
                 self.forward(cx, origin, Message::Coordinator { origin, leader });
             }
         }

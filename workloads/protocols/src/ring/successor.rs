@@ -55,7 +55,8 @@ impl Successors {
     /// Returns the members to ping next. First skips the successor if it has left too many pings unanswered.
     pub fn next_ping_targets(&mut self) -> impl Iterator<Item = NodeId> {
         if self.unanswered >= MAX_UNANSWERED && self.skipped + 1 < self.order.len() {
-            (self.skipped, self.unanswered) = (self.skipped + 1, 0);
+            self.skipped = self.skipped + 1;
+            self.unanswered = 0;
         }
         self.unanswered += 1;
         self.order[..=self.skipped].iter().copied()
@@ -63,7 +64,8 @@ impl Successors {
 
     pub fn record_answer(&mut self, from: NodeId) {
         if let Some(position) = self.order[..=self.skipped].iter().position(|id| *id == from) {
-            (self.skipped, self.unanswered) = (position, 0);
+            self.skipped = position;
+            self.unanswered = 0;
         }
     }
 }

@@ -139,12 +139,13 @@ impl Cluster {
     }
 
     fn disk(&mut self, host: Name, words: &[&str]) {
-        let (mut records, mut last_term) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut last_term = 0;
         for word in words {
             match word.split_once('=').expect("term=N, vote=NAME or log=N,N*COUNT") {
                 ("term", text) => {
-                    let (term, vote) = (text.parse().expect("a term"), None);
-                    records.push(WalRecord::Vote { term, vote });
+                    let term = text.parse().expect("a term");
+                    records.push(WalRecord::Vote { term, vote: None });
                     last_term = term;
                 }
                 ("vote", candidate) => records.push(WalRecord::Vote {
@@ -183,12 +184,14 @@ impl Cluster {
                 Event::Propose { id, command }
             }
             (_, ["cas", from, to]) => {
-                let (from, to) = (from.parse().ok(), to.parse().expect("a value"));
+                let from = from.parse().ok();
+                let to = to.parse().expect("a value");
                 let command = Command::Cas { from, to };
                 Event::Propose { id, command }
             }
             (_, ["change", change, removed]) => {
-                let (change, removed) = (change.parse().expect("a number"), removed.parse().ok());
+                let change = change.parse().expect("a number");
+                let removed = removed.parse().ok();
                 let command = Command::Configure(Membership { change, removed });
                 Event::Propose { id, command }
             }

@@ -226,7 +226,8 @@ impl World {
                 Ok(())
             }
             7..9 => {
-                let (a, b) = (self.any(), self.any());
+                let a = self.any();
+                let b = self.any();
                 self.cut.insert((self.hosts[a].name, self.hosts[b].name));
                 Ok(())
             }

@@ -233,7 +233,8 @@ impl Observer {
                 let (Some(x), Some(y)) = (&a.raft, &b.raft) else {
                     continue;
                 };
-                let (x, y) = (x.log(), y.log());
+                let x = x.log();
+                let y = y.log();
                 let first = x.snapshot().index.max(y.snapshot().index) + 1;
                 let last = x.last_index().min(y.last_index());
                 let same = |index: &u64| x.term_at(*index) == y.term_at(*index);

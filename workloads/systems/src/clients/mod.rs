@@ -231,7 +231,8 @@ impl System for ClientSystem {
         options::validate_third_party_plan(plan, &self.library.manifest)?;
         let complete = self.with_servers(plan);
         let selection = Selection::parse(complete.deploy.server_system.as_deref().unwrap_or_default())?;
-        let (name, service) = (self.library.manifest.name, self.service.name);
+        let name = self.library.manifest.name;
+        let service = self.service.name;
         if selection.service.name != service {
             return Err(format!(
                 "{name} needs {service} servers: use --servers {service}[@VERSION][:COUNT]"

@@ -29,7 +29,8 @@ fn find_promise(name: &str, plan: &Plan, guarantee: Guarantee) -> Option<Promise
 fn each_manifest_is_valid_and_has_the_basic_promises() {
     assert!(ALL.len() >= 18);
     for system in ALL.iter() {
-        let (name, plan) = (system.manifest.name, plan("", &[]));
+        let name = system.manifest.name;
+        let plan = plan("", &[]);
         assert_eq!(system.system().check_plan(&plan), Ok(()), "{name}");
         let find = |guarantee| find_promise(name, &plan, guarantee);
         assert!(find(Guarantee::Exclusion).is_some(), "{name}");

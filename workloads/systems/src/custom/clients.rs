@@ -92,7 +92,8 @@ fn client_hosts(plan: &Plan, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
 }
 
 pub(super) fn check_plan(plan: &Plan, hosts: &[HostSpec]) -> Result<(), String> {
-    let (client, commands) = (plan.deploy.client.as_ref(), plan.deploy.workload.as_ref());
+    let client = plan.deploy.client.as_ref();
+    let commands = plan.deploy.workload.as_ref();
     let is_register = plan.workload == Workload::Register;
     if let Some(commands) = commands {
         let pairs = [

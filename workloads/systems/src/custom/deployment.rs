@@ -74,7 +74,8 @@ impl<'a> Deployment<'a> {
 
     /// Returns the processes of all candidates.
     pub(super) fn candidate_processes(&self) -> Vec<ProcessSpec> {
-        let (part, mut processes) = (&self.plan.deploy.candidate, Vec::new());
+        let part = &self.plan.deploy.candidate;
+        let mut processes = Vec::new();
         for &host in &self.candidates {
             let Some(settings) = self.candidate_observer(host) else {
                 let servers = self.candidate_prerequisites();
@@ -97,7 +98,8 @@ impl<'a> Deployment<'a> {
     /// that the log file of the role contains this output.
     fn observer_process(&self, part: &DeployedProgram, role: &str, mut settings: ObserverSettings) -> ProcessSpec {
         let name = if settings.observe.is_some() { role } else { "observer" };
-        let (host, mut env) = (settings.host, self.program_env(part, settings.host));
+        let host = settings.host;
+        let mut env = self.program_env(part, settings.host);
         settings.witness = self.witness(&settings);
         if self.plan.deploy.has_clients() {
             settings.clients = self.clients(&settings);
@@ -270,7 +272,9 @@ impl<'a> Deployment<'a> {
         } else {
             &part.command
         };
-        let (mut script, mut arguments, mut name) = (shell::script(command), Vec::new(), name);
+        let mut script = shell::script(command);
+        let mut arguments = Vec::new();
+        let mut name = name;
         if self.plan.shape().is_once() && self.candidates.contains(&host) {
             script = observer::staying_after(&script);
         }

@@ -165,7 +165,8 @@ impl System for CustomSystem {
     }
 
     fn requirements(&self, plan: &Plan) -> Requirements {
-        let (hosts, server) = (deployment::hosts(plan), plan.deploy.server.as_ref());
+        let hosts = deployment::hosts(plan);
+        let server = plan.deploy.server.as_ref();
         let mut all = cluster_requirements(plan, &hosts, &[], &[], server.map_or(&[], |server| &server.ports));
         for group in server_groups::all(plan) {
             let own = group.requirements(plan, &hosts);

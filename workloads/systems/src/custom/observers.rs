@@ -44,7 +44,8 @@ impl Deployment<'_> {
 
     /// Returns the settings of the observer on a candidate host, or `None` if the candidate is not observed.
     pub(super) fn candidate_observer(&self, host: Name) -> Option<ObserverSettings> {
-        let (part, first) = (&self.plan.deploy.candidate, self.candidates[0]);
+        let part = &self.plan.deploy.candidate;
+        let first = self.candidates[0];
         let mut settings = self.observer(host, Some(part), true);
         let steps = &mut settings.steps;
         steps.extend(self.candidate_prerequisites().into_iter().map(Step::Connect));
@@ -143,7 +144,8 @@ impl Deployment<'_> {
         let compose = &self.plan.compose;
         let mut words = Vec::new();
         for container in &compose.containers {
-            let (host, hostname) = (container.host, &container.hostname);
+            let host = container.host;
+            let hostname = &container.hostname;
             let is_unique = compose
                 .containers
                 .iter()

@@ -9,7 +9,8 @@ use splitbrain_frame::promises::{add_or_replace_promise, promise};
 use std::collections::BTreeSet;
 
 pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
-    let (deploy, shape) = (&plan.deploy, plan.shape());
+    let deploy = &plan.deploy;
+    let shape = plan.shape();
     let signal = deploy.judged_signal();
     if deploy
         .keys

@@ -28,7 +28,8 @@ pub(super) fn split_assignments(command: &str) -> (&str, &str) {
 /// Returns `true` if `command` starts exactly one program: it has no list, pipe, subshell or second line.
 pub(super) fn is_simple(command: &str) -> bool {
     // The open quotes and command substitutions, each with the character that closes it.
-    let (mut open, mut previous) = (Vec::new(), ' ');
+    let mut open = Vec::new();
+    let mut previous = ' ';
     let mut characters = command.trim().chars();
     while let Some(c) = characters.next() {
         match (open.last(), c) {

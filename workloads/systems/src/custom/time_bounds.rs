@@ -125,10 +125,8 @@ fn default_step_down(plan: &Plan) -> Result<Option<Promise>, String> {
                 "a session lasts at most 20 ticks (maxSessionTimeout); the option step-down changes the bound",
             ),
         };
-        let (holds, bound) = (
-            Holds::Unless(vec![FaultKind::Clock]),
-            zookeeper::client_step_down_bound(plan, session),
-        );
+        let holds = Holds::Unless(vec![FaultKind::Clock]);
+        let bound = zookeeper::client_step_down_bound(plan, session);
         return Ok(Some(bounded(Guarantee::StepDown, holds, bound, source)));
     }
     let source = "the failure-timeout in the plan, plus 1 s; the option step-down changes the bound";

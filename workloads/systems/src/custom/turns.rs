@@ -11,9 +11,11 @@ use splitbrain_core::{Nanos, Plan};
 const PERIODS: std::ops::RangeInclusive<Nanos> = Nanos::millis(100)..=Nanos::secs(3600);
 
 pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
-    let (deploy, shape) = (&plan.deploy, plan.shape());
+    let deploy = &plan.deploy;
+    let shape = plan.shape();
     let signal = deploy.judged_signal().cloned().unwrap_or_default();
-    let (has_shape, has_invariants) = (deploy.shape.is_some(), !deploy.invariants.is_empty());
+    let has_shape = deploy.shape.is_some();
+    let has_invariants = !deploy.invariants.is_empty();
     let shows_turns = matches!(shape, LeaderShape::Turns(TurnSource::Line | TurnSource::Write(_), _));
     let proves_overlaps = shows_turns && (signal.begins.is_some() || plan.has_witnesses());
     let problems = [
@@ -106,7 +108,8 @@ fn is_one_query(query: &str) -> bool {
 }
 
 fn problem_of(invariant: &Invariant, plan: &Plan) -> Option<&'static str> {
-    let (keys, servers) = (invariant.keys(), plan.deploy.listed_servers());
+    let keys = invariant.keys();
+    let servers = plan.deploy.listed_servers();
     let has_sql = (servers.iter()).any(|it| matches!(it.lock_server(), Some(LockServer::Postgres | LockServer::MySql)));
     let is_name = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
     let has_hosts = !invariant.hosts(&hosts(plan)).is_empty();

@@ -75,7 +75,8 @@ impl DefinedSystem {
     }
 
     fn leak(definition: Definition, deploy: Deploy) -> Result<DefinedSystem, String> {
-        let (definition, deploy) = (&*Box::leak(Box::new(definition)), &*Box::leak(Box::new(deploy)));
+        let definition = &*Box::leak(Box::new(definition));
+        let deploy = &*Box::leak(Box::new(deploy));
         Ok(DefinedSystem {
             definition,
             deploy,
@@ -103,8 +104,10 @@ impl DefinedSystem {
 
     /// Returns the deployment of the definition with the servers and the promises of the plan.
     fn deploy_for(&self, plan: &Plan) -> Result<Deploy, String> {
-        let (name, mut own) = (&self.definition.name, plan.deploy.clone());
-        let (servers, promises) = (own.server_system.take(), std::mem::take(&mut own.promises));
+        let name = &self.definition.name;
+        let mut own = plan.deploy.clone();
+        let servers = own.server_system.take();
+        let promises = std::mem::take(&mut own.promises);
         if own != Deploy::default() {
             return Err(format!(
                 "{name} has its own deployment, so [deploy] can set only servers and promises: remove the other keys, \
@@ -282,7 +285,8 @@ fn has_epochs(deploy: &Deploy) -> bool {
 }
 
 fn manifest(definition: &'static Definition, deploy: &Deploy) -> Manifest {
-    let (general, service) = (CustomSystem.manifest(), service(deploy));
+    let general = CustomSystem.manifest();
+    let service = service(deploy);
     let required = &*Vec::from_iter(definition.programs.iter().map(programs::required)).leak();
     let is_observed = deploy.judged_signal().is_some();
     let common = (RESERVED_OPTIONS.into_iter()).filter(|option| !is_observed || *option != WORK_DURATION_OPTION);

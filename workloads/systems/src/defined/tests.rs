@@ -57,10 +57,8 @@ fn each_shipped_definition_is_valid_and_its_programs_are_pinned() {
 
 #[test]
 fn options_and_programs_become_variables() {
-    let (system, plan) = (
-        load(MINE).unwrap(),
-        plan(&[("ttl", "2s"), ("label", "a'; b"), ("my-worker-bin", "/w")]),
-    );
+    let system = load(MINE).unwrap();
+    let plan = plan(&[("ttl", "2s"), ("label", "a'; b"), ("my-worker-bin", "/w")]);
     system.check_plan(&plan).unwrap();
     let processes = system.process_specs(&plan, 0, &ClusterLayout::example(&system.hosts(&plan)));
     let program = processes.iter().find(|process| process.name == "program").unwrap();

@@ -7,7 +7,8 @@ use std::net::IpAddr;
 
 /// Replaces `{KEY}` with `value`. `${KEY}` is a variable of the shell, and stays.
 pub fn replace_placeholder(text: &str, key: &str, value: &str) -> String {
-    let (placeholder, variable) = (format!("{{{key}}}"), format!("${{{key}}}"));
+    let placeholder = format!("{{{key}}}");
+    let variable = format!("${{{key}}}");
     Vec::from_iter(text.split(&variable).map(|part| part.replace(&placeholder, value))).join(&variable)
 }
 

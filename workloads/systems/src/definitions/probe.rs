@@ -224,7 +224,8 @@ mod tests {
     /// The answers are those of Redis 7.0 and MongoDB 8.3.
     #[test]
     fn the_first_probe_that_fits_an_answer_is_that_of_its_server() {
-        let (probes, refusal) = (with_built_in(None).unwrap(), "-NOAUTH Authentication required.\r\n");
+        let probes = with_built_in(None).unwrap();
+        let refusal = "-NOAUTH Authentication required.\r\n";
         let unknown = "-ERR unknown command 'GET', with args beginning with: 'splitbrain' \r\n";
         for (name, answer) in [
             ("Redis Sentinel", format!("{refusal}{unknown}")),
@@ -277,7 +278,8 @@ mod tests {
     #[test]
     fn a_probe_of_the_user_replaces_a_built_in_one_and_is_checked() {
         let own = "[[probe]]\nname = 'etcd'\nanswer = 'x'";
-        let (all, built_in) = (with_built_in(Some(own)).unwrap(), with_built_in(None).unwrap());
+        let all = with_built_in(Some(own)).unwrap();
+        let built_in = with_built_in(None).unwrap();
         assert!(all.len() == built_in.len() && all[0].is_answer("x"));
         let error = with_built_in(Some(&format!("{own}\nquery = 'SELECT 1'"))).unwrap_err();
         assert_eq!(error, "the probe 'etcd': set all of logins, query and leads");

@@ -108,7 +108,8 @@ pub(crate) async fn read_states(servers: impl Iterator<Item = (Name, impl AsRef<
 /// The JSON gateway of etcd 3.4 does not provide HashKV, so the request uses the peer API.
 async fn hash_kv(client_url: &str) -> Result<(u64, u64)> {
     let (host, _) = client_url.rsplit_once(':').context("the URL has no port")?;
-    let (url, client) = (format!("{host}:{PEER_PORT}/members/hashkv"), HttpClient::default());
+    let url = format!("{host}:{PEER_PORT}/members/hashkv");
+    let client = HttpClient::default();
     let (_, reply) = (client.fetch("GET", &url, Some("{}"), Duration::from_millis(500))).await?;
     let reply: serde_json::Value = serde_json::from_slice(&reply)?;
     let revision = parse_u64(&reply["header"]["revision"]).filter(|revision| *revision > 0);
@@ -159,7 +160,8 @@ exec "$@""#;
 
 fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &str) -> Vec<String> {
     let place = &site.host_locations[&name];
-    let (client, peer) = (client_url(place.ip), peer_url(place.ip));
+    let client = client_url(place.ip);
+    let peer = peer_url(place.ip);
     let cluster: Vec<_> = servers
         .iter()
         .map(|s| format!("{s}={}", peer_url(site.host_locations[s].ip)))

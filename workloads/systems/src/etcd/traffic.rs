@@ -47,13 +47,16 @@ pub(super) async fn run(ip: IpAddr, background: &Background, writer: &ProtocolWr
         if let Some(member) = Member::connect(ip).await
             && let Some(revision) = member.current_revision().await
         {
-            let (after, changes) = (revision.saturating_sub(BACKLOG), Vec::new());
+            let after = revision.saturating_sub(BACKLOG);
             let traffic = Traffic {
                 member,
                 background,
                 writer,
                 acknowledged: RefCell::default(),
-                watched: RefCell::new(WatchBatch { after, changes }),
+                watched: RefCell::new(WatchBatch {
+                    after,
+                    changes: Vec::new(),
+                }),
                 compacted: Default::default(),
             };
             traffic.until_disconnected().await;
@@ -129,7 +132,8 @@ impl Traffic<'_> {
     }
 
     async fn change_keys(&self) {
-        let (settings, first_key) = (self.background.settings, RandomState::new().hash_one(0) % MAX_KEY);
+        let settings = self.background.settings;
+        let first_key = RandomState::new().hash_one(0) % MAX_KEY;
         let [mut compacted, mut defragmented] = [Instant::now(); 2];
         for key in first_key.. {
             sleep(PAUSE).await;
@@ -177,7 +181,9 @@ impl Traffic<'_> {
     }
 
     async fn follow_revision(&self) {
-        let (mut last, mut equal, mut reported) = (None::<Status>, 0, None);
+        let mut last = None::<Status>;
+        let mut equal = 0;
+        let mut reported = None;
         loop {
             let status = self.member.status().await;
             equal = if status == last {

@@ -175,7 +175,9 @@ impl Candidate {
         match self.recipe {
             ElectionRecipe::Election => {
                 let (held, elected_at) = election::campaign(&self.client, lease, host.as_str()).await?;
-                let (client, writer, own) = (self.client.clone(), self.writer.clone(), held.clone());
+                let client = self.client.clone();
+                let writer = self.writer.clone();
+                let own = held.clone();
                 tokio::task::spawn_local(async move {
                     if election::was_missing(&client, &own.key, elected_at).await {
                         writer.write_event(UnsolicitedEvent::KeyMissing {
@@ -211,7 +213,8 @@ async fn keep_alive(candidate: &Candidate, lease_id: u64, reporter: &LeaseReport
     let now = move || Nanos::from(start.elapsed());
     let mut lease = Lease::new(now());
     let mut replies = JoinSet::new();
-    let (mut send, mut check) = (start, start + Duration::from(FIRST_CHECK));
+    let mut send = start;
+    let mut check = start + Duration::from(FIRST_CHECK);
     loop {
         tokio::select! {
             () = sleep_until(send) => {

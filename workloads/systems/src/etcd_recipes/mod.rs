@@ -175,7 +175,8 @@ impl System for ElectionRecipe {
 
     fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         const CHECKED: &str = "the plan was checked before the deployment";
-        let (ttl, lost_call) = (ttl(plan).expect(CHECKED), lost_call(plan).expect(CHECKED));
+        let ttl = ttl(plan).expect(CHECKED);
+        let lost_call = lost_call(plan).expect(CHECKED);
         let names = client_system::host_names_with_role(&self.hosts(plan), HostRole::Server);
         let servers: Vec<String> = names
             .iter()

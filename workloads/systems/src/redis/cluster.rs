@@ -129,8 +129,10 @@ impl ObservedSystem for RedisCluster {
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
         let node = |(n, name): (usize, &Name)| {
-            let (address, shard) = (server::address(site.host_locations[name].ip), n % SLOTS.len());
-            let (myself, epoch) = (if *name == host { "myself," } else { "" }, shard + 1);
+            let address = server::address(site.host_locations[name].ip);
+            let shard = n % SLOTS.len();
+            let myself = if *name == host { "myself," } else { "" };
+            let epoch = shard + 1;
             let rest = match SLOTS.get(n) {
                 Some(slots) => format!("master - 0 0 {epoch} connected {slots}"),
                 None => format!("slave {epoch:040} 0 0 {epoch} connected"),

@@ -85,7 +85,8 @@ impl Connection {
 
     /// Sends `command` once and waits for its reply.
     pub(crate) async fn request(&self, command: &Cmd) -> Result<Value, CallError> {
-        let (deadline, address) = (Instant::now() + self.within, self.address);
+        let deadline = Instant::now() + self.within;
+        let address = self.address;
         let known = self.open.borrow().clone();
         let connection = match known {
             Some(connection) => connection,
@@ -214,7 +215,9 @@ mod tests {
     async fn the_reply_to_a_cancelled_command_is_skipped() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connection = Connection::new(listener.local_addr().unwrap(), Duration::from_secs(5));
-        let (first, second, mut buffer) = (command(&["A"]), command(&["B"]), [0; 64]);
+        let first = command(&["A"]);
+        let second = command(&["B"]);
+        let mut buffer = [0; 64];
         let receive_first = async {
             let (mut server, _) = listener.accept().await.unwrap();
             assert!(server.read(&mut buffer).await.unwrap() > 0);

@@ -154,7 +154,8 @@ impl ObservedSystem for RedisSentinelSystem {
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
         let HostLocation { ip, dir } = &site.host_locations[&host];
         let first = server::address(site.host_locations[&servers[0]].ip);
-        let (first_ip, first_port) = (first.ip(), first.port());
+        let first_ip = first.ip();
+        let first_port = first.port();
         let setting = |(name, value): (&str, String)| format!("{name} \"{value}\"");
         let mut redis: Vec<String> = server::settings(site, host).into_iter().map(setting).collect();
         if host != servers[0] {
@@ -210,7 +211,8 @@ impl StatusSource for RedisHost {
     async fn poll(&mut self) -> Result<Observation, PollError> {
         let unknown = |reason: &str| PollError::Unknown(Outcome::Info(reason.to_string()));
         let failed = |error: CallError| unknown(&error.to_string());
-        let (info, request) = (command(&["INFO"]), command(&["SENTINEL", "MASTER", MASTER]));
+        let info = command(&["INFO"]);
+        let request = command(&["SENTINEL", "MASTER", MASTER]);
         let before = self.redis.request(&info).await.map_err(failed)?;
         let reply = self.sentinel.request(&request).await.map_err(failed)?;
         let after = self.redis.request(&info).await.map_err(failed)?;

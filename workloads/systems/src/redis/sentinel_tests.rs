@@ -93,8 +93,11 @@ fn a_redis_reports_its_role_and_its_ids() {
 
 #[test]
 fn the_first_replica_does_not_interrupt_a_master() {
-    let (mut alone, mut replicated) = (master("a", "b"), master("a", "c"));
-    (alone.has_backlog, alone.promoted, replicated.promoted) = (false, false, false);
+    let mut alone = master("a", "b");
+    let mut replicated = master("a", "c");
+    alone.has_backlog = false;
+    alone.promoted = false;
+    replicated.promoted = false;
     assert!(replicated.continues(&alone) && replicated.continues(&replicated));
     assert!(!alone.continues(&replicated));
     // A promotion or a restart of the redis server starts a new reign.

@@ -145,7 +145,8 @@ async fn run(runtime: &Rc<CandidateRuntime>, settings: &Settings, writer: &Proto
 /// transactions must finish within half of the session timeout. The function sleeps for a quarter of the session
 /// timeout between transactions. Session timeouts are at least two ticks, so this sleep lasts at least half a tick.
 async fn report_renewals(client: &Client, reporter: &LeaseReporter) -> Infallible {
-    let (ttl, mut previous) = (client.session_timeout(), None::<Instant>);
+    let ttl = client.session_timeout();
+    let mut previous = None::<Instant>;
     loop {
         let sent = Instant::now();
         let is_committed = status::commit_empty(client.clone()).await.is_ok();

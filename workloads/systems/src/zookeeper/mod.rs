@@ -266,7 +266,8 @@ impl LogSource for ZabServer {
             Op::Set { value } => self.register.set(value).await,
             Op::Cas { from, to } => self.register.cas(from, to).await,
             Op::Reconfigure { server, is_member, .. } => {
-                let (id, ip) = (server.number(), self.settings.addresses[&server]);
+                let id = server.number();
+                let ip = self.settings.addresses[&server];
                 let entry = format!("{};{}", server::member_entry(id, ip), server::client_address(ip));
                 self.register.reconfigure(id, &entry, is_member).await
             }

@@ -131,7 +131,8 @@ impl System for ZookeeperRecipe {
 fn session_timeout(plan: &Plan) -> Result<Nanos, String> {
     let timeout = options::parse_positive_duration(plan, SESSION_OPTION, SESSION_TIMEOUT)?;
     let tick = server::tick(plan)?;
-    let (least, most) = (Nanos(tick.0 * 2), Nanos(tick.0 * 20));
+    let least = Nanos(tick.0 * 2);
+    let most = Nanos(tick.0 * 20);
     if timeout < least || timeout > most {
         return Err(format!(
             "invalid option {SESSION_OPTION} = {timeout}: expected 2 to 20 ticks ({least} to {most}); the option \

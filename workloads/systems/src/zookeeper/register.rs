@@ -111,7 +111,8 @@ impl Register {
 
     /// Writes to a znode beside the register. Returns whether the server has acknowledged the write.
     pub(super) async fn write_other(&self, key: u64, value: u64) -> bool {
-        let (path, data) = (format!("/splitbrain-load-{key}"), value.to_string().into_bytes());
+        let path = format!("/splitbrain-load-{key}");
+        let data = value.to_string().into_bytes();
         let write = async |client: &Client| {
             let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
             match client.set_data(&path, &data, None).await {

@@ -140,7 +140,9 @@ mod tests {
 
     #[test]
     fn each_candidate_watches_the_one_directly_before_it() {
-        let (a, b, c) = ("0xf-1-n_0000000007", "0x1-9-n_0000000010", "0xa-2-n_0000000011");
+        let a = "0xf-1-n_0000000007";
+        let b = "0x1-9-n_0000000010";
+        let c = "0xa-2-n_0000000011";
         check(&[c, a, b], a, Position::First);
         check(&[c, a, b], b, Position::After(a));
         check(&[c, a, b], c, Position::After(b));

@@ -90,7 +90,8 @@ async fn within<T>(limit: Duration, request: impl Future<Output = Result<T>>) ->
 /// a hash before, or 0.
 async fn create_hash(servers: &[SocketAddr]) -> Result<u64> {
     let before = read_hashes(servers).await;
-    let (floor, all_answer) = (last_hashed_zxid(&before), before.iter().all(Result::is_ok));
+    let floor = last_hashed_zxid(&before);
+    let all_answer = before.iter().all(Result::is_ok);
     let client = Client::connect(&Vec::from_iter(servers.iter().map(SocketAddr::to_string)).join(",")).await?;
     for _ in 0..HASH_INTERVAL / BATCH {
         let mut commits = JoinSet::new();

@@ -91,7 +91,8 @@ pub struct Helper {
 impl Helper {
     /// Runs the helper of `spec`. The helper ends when the returned value is dropped.
     pub fn start(spec: &ProcessSpec) -> Helper {
-        let (kind, settings) = (spec.argv[2].clone(), spec.argv[3].clone());
+        let kind = spec.argv[2].clone();
+        let settings = spec.argv[3].clone();
         Helper::spawn(async move |stdio| (find_helper(&kind)?.run)(&settings, stdio).await)
     }
 

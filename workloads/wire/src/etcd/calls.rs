@@ -53,7 +53,8 @@ pub struct Call(Vec<(u64, Method, Vec<Step>)>);
 
 impl Call {
     pub fn send(method: Method, request: Message, ledger: &mut Ledger) -> Result<Self> {
-        let (mut call, transport) = (Self::default(), std::mem::replace(&mut ledger.protocol, Protocol::Etcd));
+        let mut call = Self::default();
+        let transport = std::mem::replace(&mut ledger.protocol, Protocol::Etcd);
         let result = call.add(method, request, Vec::new(), ledger);
         ledger.protocol = transport;
         result.map(|()| call)

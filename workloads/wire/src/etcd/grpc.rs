@@ -56,7 +56,9 @@ impl Decoder for Grpc {
         let Some(mut frame) = bytes.get(3..length).map(Cursor) else {
             return Ok(0);
         };
-        let (kind, flags, stream) = (frame.byte()?, frame.byte()?, frame.big(4)?);
+        let kind = frame.byte()?;
+        let flags = frame.byte()?;
+        let stream = frame.big(4)?;
         if matches!(kind, DATA | HEADERS) && flags & IS_PADDED != 0 {
             let padding = frame.byte()?.into();
             frame.0 = &frame.0[..frame.0.len().checked_sub(padding).ok_or(MALFORMED)?];

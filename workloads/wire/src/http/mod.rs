@@ -256,7 +256,9 @@ impl Http {
             self.expected.push_back(Expected::Etcd(call));
             return Ok(());
         }
-        let (line, kind, answer) = (&mut upload.line, &mut upload.kind, &mut upload.answer);
+        let line = &mut upload.line;
+        let kind = &mut upload.kind;
+        let answer = &mut upload.answer;
         if !upload.body.is_empty() {
             let body = match upload.compression {
                 Some(compression) => compression.expand_body(&upload.body)?,

@@ -116,7 +116,8 @@ impl Command {
                 true => describe(word, collection, message.body, &hidden)?,
                 false => (Line::of(word), name(word.as_bytes()).into()),
             };
-            (command.has_list, line.detail) = (has_list(&line), change::detail(message.body));
+            command.has_list = has_list(&line);
+            line.detail = change::detail(message.body);
             command.reads = access == Access::Read && verb == Verb::Other;
             command.ids.push(ledger.send(line, kind, access)?);
             return Ok(command);
@@ -184,7 +185,8 @@ impl Command {
         for upserted in array(reply, "upserted") {
             let index = number(upserted, "index").unwrap_or(-1) as usize;
             if let Some(outcome @ None) = outcomes.get_mut(index).filter(|_| !self.has_list) {
-                (*outcome, named) = (Some(Outcome::Ok), named + 1);
+                *outcome = Some(Outcome::Ok);
+                named = named + 1;
             }
         }
         let wanted = outcomes.iter().filter(|outcome| outcome.is_none()).count() as u64;

@@ -51,7 +51,10 @@ impl Decoder for Mongodb {
         let Some(mut body) = whole.map(Cursor) else {
             return Ok(0);
         };
-        let (length, id, answered, mut code) = (body.little(4)?, body.little(4)?, body.little(4)?, body.little(4)?);
+        let length = body.little(4)?;
+        let id = body.little(4)?;
+        let answered = body.little(4)?;
+        let mut code = body.little(4)?;
         let expanded;
         if code == OP_COMPRESSED {
             (code, _) = (body.little(4)?, body.take(4)?);
@@ -123,7 +126,8 @@ impl Mongodb {
         let mut open = self.transactions.remove(&session).unwrap_or_default();
         if open.number != number {
             open.transaction.end(Outcome::Info, ledger);
-            (open.number, open.snapshot) = (number, None);
+            open.number = number;
+            open.snapshot = None;
         }
         for (id, outcome) in outcomes {
             match (command.verb, outcome) {
@@ -157,7 +161,8 @@ fn message(code: u64, flags: u64, mut rest: Cursor<'_>) -> Result<Message<'_>> {
         OP_MSG => return sections(rest),
         OP_QUERY => {
             let database = rest.text()?.strip_suffix(b".$cmd").ok_or(MALFORMED)?;
-            let (_skip_and_limit, query) = (rest.take(8)?, document(&mut rest)?);
+            let _skip_and_limit = rest.take(8)?;
+            let query = document(&mut rest)?;
             (database, query.get_document("$query").unwrap_or(query))
         }
         OP_REPLY => {
@@ -174,13 +179,15 @@ fn message(code: u64, flags: u64, mut rest: Cursor<'_>) -> Result<Message<'_>> {
 }
 
 fn sections(mut rest: Cursor<'_>) -> Result<Message<'_>> {
-    let (mut body, mut sequences) = (None, Vec::new());
+    let mut body = None;
+    let mut sequences = Vec::new();
     while let Ok(kind) = rest.byte() {
         match kind {
             0 => body = Some(document(&mut rest)?),
             1 => {
                 let mut section = Cursor(sized(&mut rest)?);
-                let (_length, name) = (section.take(4)?, section.text()?);
+                let _length = section.take(4)?;
+                let name = section.text()?;
                 while !section.0.is_empty() {
                     sequences.push((name, document(&mut section)?));
                     if sequences.len() > MAX_OPEN {

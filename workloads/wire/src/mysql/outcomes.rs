@@ -49,8 +49,10 @@ impl Done {
                 value: None,
             });
         }
-        let (rows, _last_id) = (number(&mut body)?, number(&mut body)?);
-        let (status, warnings) = (body.little(2)?, body.little(2)?);
+        let rows = number(&mut body)?;
+        let _last_id = number(&mut body)?;
+        let status = body.little(2)?;
+        let warnings = body.little(2)?;
         Ok(Self {
             status,
             warnings,
@@ -126,7 +128,8 @@ impl Execution {
 
     /// Whether the server has accepted the statement, and whether it has changed a value.
     fn outcomes(&self, done: &Done, found_rows: bool) -> (Outcome, Outcome) {
-        let (statement, is_bulk) = (&self.statement, self.ids.len() > 1);
+        let statement = &self.statement;
+        let is_bulk = self.ids.len() > 1;
         // Only the message of an UPDATE has both counts. In a bulk execution, it does not cover all rows.
         let counts = done
             .counts
@@ -151,7 +154,8 @@ impl Execution {
 
     /// What `count` rows prove.
     fn outcome(&self, count: u64, done: &Done, found_rows: bool) -> Outcome {
-        let (statement, is_bulk) = (&self.statement, self.ids.len() > 1);
+        let statement = &self.statement;
+        let is_bulk = self.ids.len() > 1;
         let wanted = statement.rows * self.ids.len() as u64;
         // An upsert counts an updated row twice. With CLIENT_FOUND_ROWS, it counts an unchanged row like a new one.
         let is_proven = count == 2 * wanted || (wanted <= 1 && !found_rows && done.value.is_none());

@@ -127,8 +127,10 @@ fn values<'a>(
 
 /// Skips the attributes before the text of a COM_QUERY.
 pub fn skip_attributes(body: &mut Cursor) -> Result<()> {
-    let (count, _sets) = (number(body)?, number(body)?);
-    let (long, mut rest) = (LongData::new(), *body);
+    let count = number(body)?;
+    let _sets = number(body)?;
+    let long = LongData::new();
+    let mut rest = *body;
     values(&mut rest, count, true, &mut Vec::new(), &long)?;
     body.take(body.0.len() - rest.0.len()).map(drop)
 }
@@ -173,7 +175,8 @@ impl Prepared {
     /// Reads a COM_STMT_EXECUTE after the id of the statement.
     pub fn execute(&mut self, body: &[u8], attributes: bool) -> Result<Line> {
         let mut body = Cursor(body);
-        let (flags, _iterations) = (body.byte()?, body.take(4)?);
+        let flags = body.byte()?;
+        let _iterations = body.take(4)?;
         let has_count = attributes && (self.parameters > 0 || flags & PARAMETER_COUNT_AVAILABLE != 0);
         let count = if has_count { number(&mut body)? } else { self.parameters };
         let values = values(&mut body, count, attributes, &mut self.types, &self.long_data)?;

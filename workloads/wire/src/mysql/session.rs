@@ -138,9 +138,13 @@ impl Session {
 
     fn greeting(&mut self, mut body: Cursor) -> Result<()> {
         if body.byte()? != 0xff {
-            let (_version, _id_and_salt) = (body.text()?, body.take(13)?);
-            let (low, _charset_and_status, high) = (body.little(2)?, body.take(3)?, body.little(2)?);
-            (self.phase, self.capabilities) = (Phase::Greeted, (high << 16) | low);
+            let _version = body.text()?;
+            let _id_and_salt = body.take(13)?;
+            let low = body.little(2)?;
+            let _charset_and_status = body.take(3)?;
+            let high = body.little(2)?;
+            self.phase = Phase::Greeted;
+            self.capabilities = (high << 16) | low;
         }
         Ok(())
     }
@@ -230,7 +234,8 @@ impl Session {
         };
         let mut executions = VecDeque::new();
         if let Some(mut prepared) = self.prepared.remove(&serial) {
-            let (mut ids, mut statement) = (Vec::new(), prepared.statement.clone());
+            let mut ids = Vec::new();
+            let mut statement = prepared.statement.clone();
             match command {
                 COM_STMT_CLOSE => {
                     self.serials.remove(&id);
@@ -313,7 +318,9 @@ impl Session {
     }
 
     fn name_statement(&mut self, serial: u64, mut body: Cursor) -> Result<()> {
-        let (id, columns, parameters) = (body.little(4)?, body.little(2)?, body.little(2)?);
+        let id = body.little(4)?;
+        let columns = body.little(2)?;
+        let parameters = body.little(2)?;
         if let Some(prepared) = self.prepared.get(&serial) {
             // The values would otherwise be shown in the wrong places.
             if prepared.parameters != parameters {
@@ -372,8 +379,10 @@ impl Session {
     }
 
     fn complete(&mut self, done: Done, ledger: &mut Ledger) {
-        (self.status, self.place) = (done.status, Place::Start);
-        let (more, found_rows) = (done.status & STATUS_MORE_RESULTS != 0, self.has(CLIENT_FOUND_ROWS));
+        self.status = done.status;
+        self.place = Place::Start;
+        let more = done.status & STATUS_MORE_RESULTS != 0;
+        let found_rows = self.has(CLIENT_FOUND_ROWS);
         let Some(Expected::Results { executions, .. }) = self.expected.front_mut() else {
             return;
         };

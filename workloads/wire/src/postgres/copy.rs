@@ -47,7 +47,8 @@ impl CopyIn {
         let mut rows: Vec<_> = self.data.split(ends_row).collect();
         // The last row may be incomplete.
         rows.truncate(rows.len() - usize::from(line.is_partial));
-        let (mut places, mut separator) = (Vec::new(), " ");
+        let mut places = Vec::new();
+        let mut separator = " ";
         for row in rows.into_iter().skip(format.header_rows).map(<[u8]>::trim_ascii_end) {
             if !row.is_empty() && row != b"\\." && !line.is_full() {
                 line.push(std::mem::replace(&mut separator, ", "));

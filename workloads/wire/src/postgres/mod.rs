@@ -97,7 +97,8 @@ impl Decoder for Postgres {
         let Ok(length) = Cursor(&bytes[1..]).big(4) else {
             return Ok(0);
         };
-        let (tag, length) = (bytes[0], length as usize + 1);
+        let tag = bytes[0];
+        let length = length as usize + 1;
         if length < 5 || !tag.is_ascii_alphanumeric() {
             return Err(MALFORMED);
         }
@@ -218,13 +219,15 @@ impl Postgres {
     }
 
     fn parse(&mut self, mut body: Cursor) -> Result<()> {
-        let (name, text) = (name(&mut body)?, body.text()?.to_vec());
+        let name = name(&mut body)?;
+        let text = body.text()?.to_vec();
         self.parses += 1;
         let serial = self.parses;
         if let Some(old) = self.prepared.remove(&name).filter(|_| !name.is_empty()) {
             store(&mut self.replaced, serial, old);
         }
-        let (statement, types) = (Statement::of(&text, self.dialect), list(&mut body, 4)?);
+        let statement = Statement::of(&text, self.dialect);
+        let types = list(&mut body, 4)?;
         store(
             &mut self.prepared,
             name.clone(),
@@ -240,7 +243,9 @@ impl Postgres {
     }
 
     fn bind(&mut self, mut body: Cursor) -> Result<()> {
-        let (portal, name, formats) = (name(&mut body)?, name(&mut body)?, list(&mut body, 2)?);
+        let portal = name(&mut body)?;
+        let name = name(&mut body)?;
+        let formats = list(&mut body, 2)?;
         let (line, statement) = match self.prepared.get(&name) {
             Some(prepared) => {
                 let mut parameters = Vec::new();

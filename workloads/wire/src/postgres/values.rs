@@ -90,7 +90,8 @@ fn since_epoch(duration: SignedDuration) -> Result<DateTime> {
 
 /// A numeric has digits to the base 10,000. `weight` is the exponent of the first one.
 fn numeric(mut cursor: Cursor) -> Result<String> {
-    let (_count, weight) = (cursor.big(2)?, signed(cursor.big(2)?, 2));
+    let _count = cursor.big(2)?;
+    let weight = signed(cursor.big(2)?, 2);
     let sign = match cursor.big(2)? {
         0 => "",
         0x4000 => "-",
@@ -116,7 +117,9 @@ fn numeric(mut cursor: Cursor) -> Result<String> {
 }
 
 fn array(mut cursor: Cursor, line: &mut Line) -> Result<()> {
-    let (dimensions, _has_nulls, oid) = (cursor.big(4)?, cursor.big(4)?, cursor.big(4)? as u32);
+    let dimensions = cursor.big(4)?;
+    let _has_nulls = cursor.big(4)?;
+    let oid = cursor.big(4)? as u32;
     cursor.take(dimensions as usize * 8)?;
     if ARRAYS.contains(&oid) {
         return Err(MALFORMED);

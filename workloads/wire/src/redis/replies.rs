@@ -84,15 +84,14 @@ impl Replies {
             self.ignored = self.ignored.saturating_add(children) - u64::from(!is_attribute);
         } else if let Some(reply) = &mut self.current {
             reply.items.extend((reply.items.len() < MAX_OPEN).then_some(value));
-            (self.items, self.ignored) = (self.items - 1, children);
+            self.items = self.items - 1;
+            self.ignored = children;
         } else {
-            (self.current, self.items) = (
-                Some(Reply {
-                    value,
-                    items: Vec::new(),
-                }),
-                children,
-            );
+            self.current = Some(Reply {
+                value,
+                items: Vec::new(),
+            });
+            self.items = children;
         }
         Ok((length, self.current.take_if(|_| self.items == 0 && self.ignored == 0)))
     }
@@ -106,7 +105,8 @@ fn element(bytes: &[u8]) -> Result<Option<(usize, Value)>> {
     let Some(head) = first_line(bytes)? else {
         return Ok(None);
     };
-    let (text, mut length) = (head[1..].trim_ascii_end(), head.len());
+    let text = head[1..].trim_ascii_end();
+    let mut length = head.len();
     let count = || decimal::<u32>(text).map(u64::from).ok_or(MALFORMED);
     let word = |text: &[u8]| {
         WORDS

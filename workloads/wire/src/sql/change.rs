@@ -79,7 +79,8 @@ impl<'a> Clause<'a> {
     }
 
     pub fn change(self) -> WriteChange {
-        let (verb, update) = (&self.0[0], self.update());
+        let verb = &self.0[0];
+        let update = self.update();
         let ignores = || has_words(self.0, &["ON", "DUPLICATE"]) && update == Some(WriteChange::Conditional);
         match update {
             _ if verb.is("DELETE") => WriteChange::Conditional,
@@ -110,7 +111,8 @@ impl<'a> Clause<'a> {
 
     /// What the assignments do to a row that exists, if there are any.
     fn update(self) -> Option<WriteChange> {
-        let (assignments, condition) = (self.assignments(), self.updating().section(&["WHERE"], &["RETURNING"]));
+        let assignments = self.assignments();
+        let condition = self.updating().section(&["WHERE"], &["RETURNING"]);
         let is_guarded = |it: &Assignment| {
             // A counter that must only stay in a range lets several replicas win.
             let tests = |pair: &[Token]| names(&pair[0], it.column) && (pair[1].is("=") || !it.accumulates());
@@ -136,7 +138,8 @@ impl<'a> Clause<'a> {
     }
 
     fn assignments(self) -> Vec<Assignment<'a>> {
-        let (updating, ends) = (self.updating(), ["WHERE", "FROM", "RETURNING", "ORDER", "LIMIT"]);
+        let updating = self.updating();
+        let ends = ["WHERE", "FROM", "RETURNING", "ORDER", "LIMIT"];
         let list = match updating.section(&["SET"], &ends) {
             [] => updating.section(&["UPDATE"], &ends),
             list => list,

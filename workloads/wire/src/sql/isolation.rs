@@ -43,7 +43,8 @@ impl Setting {
     pub fn of(tokens: &[Token], dialect: Dialect) -> Option<Self> {
         let (verb, rest) = tokens.split_first()?;
         if verb.is_any(&["RESET", "DISCARD"]) {
-            let (scope, level) = (Scope::Session, None);
+            let scope = Scope::Session;
+            let level = None;
             let resets = rest.first()?.names_any(&["ALL", "default_transaction_isolation"]);
             return resets.then_some(Self { scope, level });
         }

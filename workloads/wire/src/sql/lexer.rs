@@ -55,7 +55,8 @@ impl<'a> Token<'a> {
 }
 
 pub fn tokens(mut rest: &[u8], dialect: Dialect) -> impl Iterator<Item = Token<'_>> {
-    let (mut open, mut parameters) = (0_usize, 0);
+    let mut open = 0_usize;
+    let mut parameters = 0;
     std::iter::from_fn(move || {
         let (class, length) = first(rest, dialect, parameters)?;
         let text;
@@ -122,7 +123,8 @@ fn quoted(text: &[u8], backslashes: bool) -> usize {
 }
 
 fn comment(text: &[u8], nests: bool) -> usize {
-    let (mut at, mut depth) = (2, 1);
+    let mut at = 2;
+    let mut depth = 1;
     while depth > 0 && at < text.len() {
         (at, depth) = match text[at..] {
             [b'*', b'/', ..] => (at + 2, depth - 1),

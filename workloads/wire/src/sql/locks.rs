@@ -48,7 +48,8 @@ fn is_lock_function(token: &Token) -> bool {
 fn reads_table(tokens: &[Token]) -> bool {
     let mut depths_of_selects = Vec::new();
     tokens.windows(2).any(|pair| {
-        let (token, next) = (&pair[0], &pair[1]);
+        let token = &pair[0];
+        let next = &pair[1];
         depths_of_selects.pop_if(|depth| *depth > token.depth);
         let is_in_select = depths_of_selects.last() == Some(&token.depth);
         if token.is("SELECT") && !is_in_select {

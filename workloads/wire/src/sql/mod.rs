@@ -22,7 +22,9 @@ pub use statement::{Action, Statement};
 /// The statements of a query. A block can contain semicolons, so its statement takes the rest of the query.
 pub fn split(mut rest: &[u8], dialect: Dialect) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let (mut start, mut end, mut verb) = (0, 0, None);
+        let mut start = 0;
+        let mut end = 0;
+        let mut verb = None;
         for token in tokens(rest, dialect) {
             let ends = token.depth == 0 && token.is(";");
             if ends && verb.is_some() {
@@ -68,8 +70,12 @@ pub fn placeholders(text: &[u8], dialect: Dialect) -> usize {
 
 /// The statement without comments and with single spaces. `show` appends the parameter of a placeholder.
 pub fn line<T>(text: &[u8], dialect: Dialect, parameters: &[T], show: impl Fn(&T, &mut Line)) -> Line {
-    let (mut line, mut started, mut spaced) = (Line::default(), false, false);
-    let (mut kept, mut places, mut changes) = (Vec::new(), Vec::new(), false);
+    let mut line = Line::default();
+    let mut started = false;
+    let mut spaced = false;
+    let mut kept = Vec::new();
+    let mut places = Vec::new();
+    let mut changes = false;
     for token in tokens(text, dialect) {
         if token.class == Class::Space {
             spaced = started;
@@ -77,7 +83,8 @@ pub fn line<T>(text: &[u8], dialect: Dialect, parameters: &[T], show: impl Fn(&T
         }
         line.push(if spaced { " " } else { "" });
         changes |= !started && (token.is_any(change::CHANGES) || token.is("WITH"));
-        (started, spaced) = (true, false);
+        started = true;
+        spaced = false;
         let start = line.text().len();
         match token.class {
             Class::Parameter(index) if index < parameters.len() => show(&parameters[index], &mut line),

@@ -42,7 +42,8 @@ pub struct Lists {
 impl Proof {
     /// `main` is the place of the verb after the `WITH` clauses.
     pub fn of(tokens: &[Token], main: usize) -> Self {
-        let (outer, inner) = (&tokens[main..], changing_clauses(tokens));
+        let outer = &tokens[main..];
+        let inner = changing_clauses(tokens);
         let is_selected = outer[0].is("SELECT");
         let of_inner = inner.iter().map(|&(name, clause)| match Self::of_clause(clause) {
             own if is_selected => own,
@@ -59,7 +60,8 @@ impl Proof {
         let tokens = clause.0;
         let has = |words: &[&str]| tokens.iter().any(|token| token.is_any(words));
         let calls = |is_wanted: fn(&Token) -> bool| tokens.windows(2).any(|it| is_wanted(&it[0]) && it[1].is("("));
-        let (is_generated, is_unnested) = (calls(is_generator) || has(&["UNION"]), calls(|it| it.is("unnest")));
+        let is_generated = calls(is_generator) || has(&["UNION"]);
+        let is_unnested = calls(|it| it.is("unnest"));
         let is_derived = is_generated || is_unnested || has_words(tokens, &["(", "VALUES"]);
         let filters = clause.change().is_conditional() || (is_derived && has(&["WHERE", "JOIN"]));
         let is_list = |run: &[Token]| run[1].is("IN") || (run[1].is("=") && run[2].is("ANY"));
@@ -198,8 +200,11 @@ impl Placed<'_> {
 
     /// The first and the last token of each part between the parenthesis at `open` and its end.
     fn arguments(&self, open: usize) -> Option<Vec<(usize, usize)>> {
-        let (close, depth) = (self.close(open)?, self.tokens[open].depth + 1);
-        let (mut parts, mut first, mut brackets) = (Vec::new(), open + 1, 0_usize);
+        let close = self.close(open)?;
+        let depth = self.tokens[open].depth + 1;
+        let mut parts = Vec::new();
+        let mut first = open + 1;
+        let mut brackets = 0_usize;
         for at in open + 1..=close {
             let token = &self.tokens[at];
             brackets = (brackets + usize::from(token.is("["))).saturating_sub(token.is("]").into());

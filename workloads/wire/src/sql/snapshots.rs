@@ -86,7 +86,10 @@ impl Snapshots {
     pub fn complete_outside(&mut self, statement: &Statement) {
         self.open = None;
         match statement.isolation {
-            Some(setting) if setting.scope == Scope::Session => (self.of_session, self.of_next) = (setting.level, None),
+            Some(setting) if setting.scope == Scope::Session => {
+                self.of_session = setting.level;
+                self.of_next = None;
+            }
             Some(setting) => self.of_next = setting.level,
             // These statements begin no transaction.
             None if statement.action == Action::Session => {}

@@ -104,7 +104,8 @@ fn of_http() {
 #[test]
 fn of_mongodb() {
     let update = |query, update| rawdoc! { "update": "t", "updates": [{ "q": query, "u": update }] };
-    let (id, set) = (|| rawdoc! { "_id": 7 }, || rawdoc! { "$set": { "until": 1 } });
+    let id = || rawdoc! { "_id": 7 };
+    let set = || rawdoc! { "$set": { "until": 1 } };
     for (command, change) in [
         (rawdoc! { "insert": "t", "documents": [{}] }, Addition),
         (rawdoc! { "delete": "t", "deletes": [{}] }, Conditional),

@@ -35,10 +35,12 @@ fn gateway(status: u16, response: &str) -> Talk {
 }
 
 pub fn talks() -> Vec<Talk> {
-    let (put, delete) = ([field(1, b"/a"), field(2, b"secret")].concat(), field(1, b"/b"));
+    let put = [field(1, b"/a"), field(2, b"secret")].concat();
+    let delete = field(1, b"/b");
     let branches = [field(2, &field(2, &put)), field(3, &field(3, &delete))].concat();
     let transaction = |response: &[u8]| call("/etcdserverpb.KV/Txn", &branches).server(data(response));
-    let (put, is_set) = (call("/etcdserverpb.KV/Put", &put), vec![0x10, 1]);
+    let put = call("/etcdserverpb.KV/Put", &put);
+    let is_set = vec![0x10, 1];
     vec![
         transaction(&[is_set.clone(), field(3, &field(2, &[]))].concat()).gives("Ok Fail"),
         gateway(200, r#"{"succeeded": true, "responses": [{"response_put": {}}]}"#).gives("Ok"),

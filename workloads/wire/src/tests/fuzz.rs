@@ -32,9 +32,11 @@ fn pick<'a, T>(rng: &mut ChaCha8Rng, all: &'a [T]) -> &'a T {
 }
 
 fn damage(talk: &mut Talk, neighbours: &[Talk], rng: &mut ChaCha8Rng) {
-    let (step, other) = (rng.random_range(0..talk.steps.len()), pick(rng, neighbours));
+    let step = rng.random_range(0..talk.steps.len());
+    let other = pick(rng, neighbours);
     let bytes = &mut talk.steps[step].1;
-    let (at, piece) = (rng.random_range(0..=bytes.len()), *pick(rng, PIECES));
+    let at = rng.random_range(0..=bytes.len());
+    let piece = *pick(rng, PIECES);
     // Most changes keep the lengths, so that they reach the fields of a message.
     match rng.random_range(0..10) {
         0 => bytes.truncate(at),

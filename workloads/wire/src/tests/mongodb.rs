@@ -53,10 +53,8 @@ fn insert(ordered: bool, flags: u8) -> Talk {
     let items = rawdoc! { "a": "secret", "b": [5_i64, DateTime::from_millis(0)] }
         .as_bytes()
         .repeat(3);
-    let (size, body) = (
-        (14 + items.len() as u32).to_le_bytes(),
-        rawdoc! { "insert": "t", "ordered": ordered },
-    );
+    let size = (14 + items.len() as u32).to_le_bytes();
+    let body = rawdoc! { "insert": "t", "ordered": ordered };
     start().client(message(
         0,
         2013,

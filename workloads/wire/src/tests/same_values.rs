@@ -78,7 +78,8 @@ fn an_upsert_of_mysql_is_accepted_unless_the_old_row_decides() {
 
 #[test]
 fn an_update_of_mongodb_counts_its_matched_documents() {
-    let (set, max) = (|| rawdoc! { "$set": { "a": 6 } }, || rawdoc! { "$max": { "a": 6 } });
+    let set = || rawdoc! { "$set": { "a": 6 } };
+    let max = || rawdoc! { "$max": { "a": 6 } };
     let update = |updates: Vec<RawDocumentBuf>, matched: i32| {
         let items: bson::RawArrayBuf = updates.into_iter().map(|update| rawdoc! { "u": update }).collect();
         let talk = mongodb::start().ask(rawdoc! { "update": "t", "updates": items });

@@ -61,7 +61,9 @@ fn events(calls: &[Call<RegisterOp>]) -> Vec<(usize, bool, RegisterOp)> {
         positions.push((call.end, n, false));
     }
     positions.sort_unstable();
-    let (mut free, mut client_of, mut clients) = (Vec::new(), vec![0; calls.len()], 0);
+    let mut free = Vec::new();
+    let mut client_of = vec![0; calls.len()];
+    let mut clients = 0;
     let mut events = Vec::new();
     for (_, n, is_invocation) in positions {
         if is_invocation {

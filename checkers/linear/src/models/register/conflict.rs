@@ -133,7 +133,8 @@ impl Zones<'_> {
         let last = all
             .max_by_key(|n| uses(n).last_invocation.max(uses(n).position_of_write()))
             .unwrap_or(0);
-        let (from, to) = (values[first.min(last)], values[first.max(last)]);
+        let from = values[first.min(last)];
+        let to = values[first.max(last)];
         let bounds = [self.bounding(values[first]), self.bounding(values[last])].concat();
         [bounds, self.chain(from, to), self.evidence(to)].concat()
     }

@@ -54,7 +54,8 @@ impl Encoder for RegisterEncoder {
                 let [from, to] = pair else {
                     return Err(format!("cas needs a pair [expected new], found {argument}"));
                 };
-                let (from, to) = (values.intern(from), values.intern(to));
+                let from = values.intern(from);
+                let to = values.intern(to);
                 match completion {
                     Completion::Ok(_) | Completion::Unknown => RegisterOp::Cas { from, to },
                     Completion::Fail(None | Some("mismatch"))

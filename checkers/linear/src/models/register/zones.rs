@@ -322,14 +322,16 @@ impl<'a> Zones<'a> {
         loop {
             let uses = &self.values[value as usize];
             if uses.position_of_write() > last_begin {
-                (last_begin, latest) = (uses.position_of_write(), value);
+                last_begin = uses.position_of_write();
+                latest = value;
             }
             if uses.first_completion < last_begin {
                 return Err(Conflict::WrongOrderInCluster(latest, value));
             }
             first_end = first_end.min(uses.first_completion);
             if uses.last_invocation > last_begin {
-                (last_begin, latest) = (uses.last_invocation, value);
+                last_begin = uses.last_invocation;
+                latest = value;
             }
             values += 1;
             value = uses.replacement_value;
@@ -359,7 +361,8 @@ impl<'a> Zones<'a> {
                 ));
             }
             if zone.is_forward() {
-                (end, last_forward) = (zone.last_begin, n);
+                end = zone.last_begin;
+                last_forward = n;
             }
         }
         Ok(())
@@ -376,7 +379,8 @@ impl<'a> Zones<'a> {
         let mut end = 0;
         let mut found = false;
         for (position, zone) in (0..).zip(table) {
-            let (later, is_forward) = (zone >> 1, zone & 1 != 0);
+            let later = zone >> 1;
+            let is_forward = zone & 1 != 0;
             let first_end = if is_forward { position } else { later };
             found |= (zone != 0) & (first_end < end);
             end = if is_forward { later } else { end };

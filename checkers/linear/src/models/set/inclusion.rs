@@ -132,7 +132,8 @@ impl Inclusion<'_> {
                     return Err(vec![n]);
                 }
                 if element.rank == NOT_READ {
-                    (element.rank, element.read) = (additions as u32, n);
+                    element.rank = additions as u32;
+                    element.read = n;
                     introduced += 1;
                     ranks[additions].add(element.end, element.begin);
                 }

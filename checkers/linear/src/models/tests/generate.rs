@@ -176,7 +176,8 @@ fn swap_results<O: Object>(object: &O, rng: &mut ChaCha8Rng, events: &mut [OpEve
     if results.len() < 2 {
         return;
     }
-    let (a, b) = (*pick(rng, &results), *pick(rng, &results));
+    let a = *pick(rng, &results);
+    let b = *pick(rng, &results);
     if a != b
         && events[a].f == events[b].f
         && object.returns_value(&events[a].f)

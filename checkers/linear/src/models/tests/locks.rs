@@ -440,7 +440,8 @@ impl Object for Jobs {
 #[test]
 fn jobs_that_run_once() {
     check(ModelKind::ExactlyOnce, |rng| {
-        let (jobs, reads) = (1 + rng.random_range(0..3), *pick(rng, &[0, 1, 3]));
+        let jobs = 1 + rng.random_range(0..3);
+        let reads = *pick(rng, &[0, 1, 3]);
         let ran = Vec::new();
         (Jobs { ran, jobs, reads }, Options::default())
     });

@@ -59,7 +59,8 @@ impl AttachedHosts {
 
     /// Starts a container, and keeps it paused until its links have their faults again.
     fn restart(&self, target: &Target) -> Result<Output> {
-        let (engine, _links) = (&self.run.engine, self.links.lock().expect("the mutex is not poisoned"));
+        let engine = &self.run.engine;
+        let _links = self.links.lock().expect("the mutex is not poisoned");
         let output = engine.output(&target.id)?;
         engine.start(&target.id)?;
         engine.set_paused(&target.id, true)?;
@@ -197,13 +198,16 @@ impl UserContainers for AttachedHosts {
 
     /// The loss of an agent is the exit of the program, if the container has exited.
     fn exit_translator(&self) -> impl FnMut(ProcessExit) -> Option<ProcessExit> + Send + 'static {
-        let (run, targets, copiers) = (self.run.clone(), self.targets.clone(), self.copiers.clone());
+        let run = self.run.clone();
+        let targets = self.targets.clone();
+        let copiers = self.copiers.clone();
         move |mut exit| {
             if let Ok(code) = run.engine.await_exit(&targets[&exit.host].id) {
                 if copiers.lock().expect("the mutex is not poisoned").get(&exit.host) != Some(&exit.process) {
                     return None;
                 }
-                (exit.exit_reason, exit.is_host_lost) = (format!("exit status {code}"), false);
+                exit.exit_reason = format!("exit status {code}");
+                exit.is_host_lost = false;
             }
             Some(exit)
         }

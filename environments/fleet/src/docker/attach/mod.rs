@@ -42,7 +42,8 @@ pub fn start(
     let engine = Engine::connect()?;
     // A killed run may have left a container paused. An error shows again in the next steps.
     let _ = cleanup::heal(&engine, Scope::EndedRuns);
-    let (containers, mut projects) = (settings.containers.iter(), StartedProjects::default());
+    let containers = settings.containers.iter();
+    let mut projects = StartedProjects::default();
     let targets = containers.map(|container| Target::inspect(&engine, container, &mut projects));
     let targets = targets.collect::<Result<Vec<Target>>>()?;
     let network = target::shared_network(&targets)?;

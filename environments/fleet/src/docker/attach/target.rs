@@ -65,7 +65,8 @@ impl Target {
     pub fn inspect(engine: &Engine, container: &ComposeContainer, projects: &mut StartedProjects) -> Result<Target> {
         let name = container.container.clone().context("the plan names no container")?;
         let found = engine.inspect(&name)?;
-        let (state, settings) = (found.state.unwrap_or_default(), found.host_config.unwrap_or_default());
+        let state = found.state.unwrap_or_default();
+        let settings = found.host_config.unwrap_or_default();
         let network = settings.network_mode.unwrap_or_default();
         ensure!(
             network != "host" && !network.starts_with("container:") && settings.pid_mode.unwrap_or_default().is_empty(),

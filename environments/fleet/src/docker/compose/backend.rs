@@ -109,9 +109,11 @@ impl UserContainers for ComposeHosts {
 
     fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
         let (mut host, log) = self.host(launch.host)?;
-        let (output, container) = (host.start(&log)?, host.container.clone());
+        let output = host.start(&log)?;
+        let container = host.container.clone();
         let key = (launch.host, launch.process.clone(), launch.incarnation);
-        let (run, codes) = (self.run.clone(), self.exit_codes.clone());
+        let run = self.run.clone();
+        let codes = self.exit_codes.clone();
         output.copy_to_new_process(&self.fleet, launch, move || {
             if let Ok(code) = run.engine.await_exit(&container) {
                 codes.lock().expect("the mutex is not poisoned").insert(key, code);
@@ -133,7 +135,8 @@ impl UserContainers for ComposeHosts {
 
     /// An observer runs only while its program runs, because it counts the time in which the program can log.
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String> {
-        let (hosts, on_agents) = (action.hosts(), || self.fleet.execute_action(action));
+        let hosts = action.hosts();
+        let on_agents = || self.fleet.execute_action(action);
         match action {
             Action::Kill { .. } | Action::Fence { .. } => {
                 on_agents().and_then(|_| self.on_each(hosts, |it, _| it.kill()))
@@ -154,10 +157,11 @@ impl UserContainers for ComposeHosts {
                 Impairment::Cpu(limit) => self.on_each(hosts, |host, _| host.limit_cpu(Some(*limit))),
                 Impairment::Command(commands) => {
                     let commands = self.in_visitor(commands).map_err(|error| format!("{error:#}"))?;
-                    let (hosts, fault, impairment) = (hosts.to_vec(), *fault, Impairment::Command(commands).into());
+                    let hosts = hosts.to_vec();
+                    let impairment = Impairment::Command(commands).into();
                     self.fleet.execute_action(&Action::Impair {
                         hosts,
-                        fault,
+                        fault: *fault,
                         impairment,
                     })
                 }

@@ -61,7 +61,8 @@ impl<'a> ComposeCommand<'a> {
 
     /// Runs a subcommand on a resolved project. The project can contain secrets, so it is never written to a file.
     pub fn on_model(&self, model: &Value, arguments: &[&str]) -> Result<()> {
-        let (mut command, name) = (self.command(), model["name"].as_str().unwrap_or_default());
+        let mut command = self.command();
+        let name = model["name"].as_str().unwrap_or_default();
         command.args(["--file", "-", "--project-name", name, "--project-directory"]);
         command.arg(files::folder(self.settings));
         self.run(command, arguments, model.to_string().as_bytes()).map(drop)

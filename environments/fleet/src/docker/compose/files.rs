@@ -27,7 +27,8 @@ pub(super) fn folder(settings: &Compose) -> &Path {
 
 /// Returns the files in the order of their merge. `variable` reads the environment of this process.
 pub(super) fn merged_files(settings: &Compose, variable: &dyn Fn(&str) -> Option<String>) -> Vec<PathBuf> {
-    let (file, folder) = (PathBuf::from(&settings.file), folder(settings));
+    let file = PathBuf::from(&settings.file);
+    let folder = folder(settings);
     let further = match (&settings.files, listed_files(settings, variable)) {
         (Some(files), _) => Vec::from_iter(files.iter().map(|name| folder.join(name))),
         (None, Some(listed)) => return listed,
@@ -47,10 +48,8 @@ fn listed_files(settings: &Compose, variable: &dyn Fn(&str) -> Option<String>) -
     let value = |name: &str| {
         (settings.env.get(name).cloned().or_else(|| variable(name))).or_else(|| in_env_files(settings, name))
     };
-    let (list, separator) = (
-        value("COMPOSE_FILE")?,
-        value("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".into()),
-    );
+    let list = value("COMPOSE_FILE")?;
+    let separator = value("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".into());
     let own = Path::new(&settings.file).canonicalize().ok()?;
     let below = |base: &Path| Vec::from_iter(list.split(&separator).map(|name| base.join(name)));
     let has_own = |files: &Vec<PathBuf>| {

@@ -209,7 +209,8 @@ impl Host {
 
     pub fn set_paused(&self, is_paused: bool) -> Result<String> {
         for container in self.all() {
-            let (engine, changed) = (&self.run.engine, self.run.engine.set_paused(container, is_paused));
+            let engine = &self.run.engine;
+            let changed = self.run.engine.set_paused(container, is_paused);
             // The engine refuses to pause a container that has ended, or that waits for its restart.
             let is_up = || {
                 engine
@@ -300,7 +301,8 @@ impl Host {
     }
 
     pub fn verify_quota(&self) -> Result<String> {
-        let (engine, wanted) = (&self.run.engine, self.wanted_quota(&self.container));
+        let engine = &self.run.engine;
+        let wanted = self.wanted_quota(&self.container);
         ensure!(
             self.quota(&self.container)? == wanted,
             "the container has another CPU quota"

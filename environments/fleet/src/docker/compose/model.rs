@@ -85,7 +85,8 @@ impl Blueprint<'_> {
                 ]);
             }
         }
-        (model["name"], model["services"]) = (json!(self.name), services.into());
+        model["name"] = json!(self.name);
+        model["services"] = services.into();
         model["volumes"][PROGRAM_VOLUME] = json!({});
         for kind in ["services", "networks", "volumes"] {
             for (key, object) in entries_mut(&mut model, kind).filter(|(_, object)| object["external"] != true) {
@@ -141,7 +142,8 @@ impl Blueprint<'_> {
 
     /// Returns a service without what would collide between runs. Its references name the services of the copy.
     fn service(&self, key: &str) -> Value {
-        let (written, mut service) = (self.project.service(key), self.project.service(key).clone());
+        let written = self.project.service(key);
+        let mut service = self.project.service(key).clone();
         for dropped in ["build", "develop", "ports", "container_name"] {
             remove(&mut service, dropped);
         }
@@ -154,7 +156,8 @@ impl Blueprint<'_> {
         }
         // Another driver would send the lines to the collector of the user.
         service["logging"] = json!({"driver": "json-file"});
-        (service["labels"][ROLE], service["labels"][SERVICE_LABEL]) = (json!("tested"), json!(key));
+        service["labels"][ROLE] = json!("tested");
+        service["labels"][SERVICE_LABEL] = json!(key);
         service["depends_on"] = json!({});
         for (needed, condition) in entries(&written["depends_on"]) {
             self.names_of(needed)
@@ -214,10 +217,8 @@ impl Blueprint<'_> {
 
     /// Returns a service in the network of the sidecar of `host`.
     fn member(&self, key: &str, host: Name) -> Value {
-        let (mut service, sidecar) = (
-            self.service(key),
-            json!(format!("service:{}", sidecar_of(host.as_str()))),
-        );
+        let mut service = self.service(key);
+        let sidecar = json!(format!("service:{}", sidecar_of(host.as_str())));
         for moved in OF_NETWORK {
             remove(&mut service, moved);
         }
@@ -228,7 +229,8 @@ impl Blueprint<'_> {
         if lends_ipc {
             service["ipc"] = sidecar.clone();
         }
-        (service["network_mode"], service["labels"][HOST_LABEL]) = (sidecar, json!(host));
+        service["network_mode"] = sidecar;
+        service["labels"][HOST_LABEL] = json!(host);
         service
     }
 
@@ -250,7 +252,8 @@ impl Blueprint<'_> {
             "volumes": [volume(PROGRAM_VOLUME, self.program_folder), volume(&sidecar_of(host.as_str()), STATE_FOLDER)],
         });
         let owner = self.project.network_owner(key);
-        let (of_owner, own) = (self.service(owner), self.project.service(key));
+        let of_owner = self.service(owner);
+        let own = self.project.service(key);
         for moved in OF_NETWORK.into_iter().filter(|moved| of_owner.get(moved).is_some()) {
             sidecar[moved] = of_owner[moved].clone();
         }

@@ -40,7 +40,8 @@ pub(super) struct Source {
 fn for_each_path(model: &mut Value, mut visit: impl FnMut(&mut Value, bool)) {
     for (_, service) in entries_mut(model, "services").filter(|(_, service)| service["scale"] != 0) {
         for mount in items_mut(service, "volumes").filter(|mount| mount["type"] == "bind") {
-            let (is_writable, before) = (mount["read_only"] != true, mount["source"].clone());
+            let is_writable = mount["read_only"] != true;
+            let before = mount["source"].clone();
             visit(&mut mount["source"], is_writable);
             // The engine refuses most modes of propagation below its own folder.
             if mount["source"] != before && mount.get("bind").is_some() {
@@ -138,7 +139,8 @@ pub(super) fn make_private(model: &mut Value, settings: &Compose, moves: &[Move]
             let script = r#"grep -rIlE -e "$2" "$1" | while IFS= read -r f; do sed -i -E "s/$2/$3/g" "$f" 2>&1; done"#;
             errors += &copier.shell(script, &[&copy, &step.pattern(), &format!(r"\1{}\2", step.new)])?;
         }
-        let (root, cause) = (root.display(), errors.lines().next().unwrap_or_default());
+        let root = root.display();
+        let cause = errors.lines().next().unwrap_or_default();
         ensure!(
             errors.is_empty(),
             "failed to copy {root} ({cause}): mount it with `:ro`, or add it to `share.paths`"

@@ -64,7 +64,8 @@ pub(super) fn add(
     image: impl Fn(&str, &str) -> Result<ImageConfig>,
 ) -> Result<()> {
     for (_, network) in entries_mut(model, "networks").filter(|_| settings.is_sealed()) {
-        (network["internal"], network["driver_opts"][INHIBIT_IPV4]) = (json!(true), json!("true"));
+        network["internal"] = json!(true);
+        network["driver_opts"][INHIBIT_IPV4] = json!("true");
     }
     for (key, service) in entries_mut(model, "services") {
         if service.get("network_mode").is_none_or(|mode| mode == "host") {
@@ -100,7 +101,8 @@ fn set_names(service: &mut Value, settings: &Settings) {
         lines.extend(settings.fixed_names().map(|(name, ip)| format!("{name}:{ip}")));
     } else if service.get("dns").is_none() {
         // The engine could otherwise pass on queries from the network of its machine.
-        (service["dns"], service["dns_search"]) = (json!(["127.0.0.1"]), json!(["."]));
+        service["dns"] = json!(["127.0.0.1"]);
+        service["dns_search"] = json!(["."]);
     }
     if !lines.is_empty() || service.get("extra_hosts").is_some() {
         service["extra_hosts"] = json!(lines);
@@ -124,10 +126,8 @@ pub(super) fn start(
     for (name, content) in trust.files(settings)? {
         run.upload_beside(binary, first, &name, &content)?;
     }
-    let (program, json) = (
-        run.agent_path(binary)?,
-        serde_json::to_vec(&with_own_names(model, settings))?,
-    );
+    let program = run.agent_path(binary)?;
+    let json = serde_json::to_vec(&with_own_names(model, settings))?;
     let start = |sidecar: &String| -> Result<()> {
         if !run.engine.is_running(sidecar)? {
             run.engine.start(sidecar)?;

@@ -91,7 +91,8 @@ impl Project {
     /// cannot be a host.
     pub fn hosts(&self, settings: &Compose) -> Result<Vec<(&str, u64)>> {
         sharing::check(&self.0, settings)?;
-        let (candidates, jobs) = (named_candidates(settings), settings.jobs.clone().unwrap_or_default());
+        let candidates = named_candidates(settings);
+        let jobs = settings.jobs.clone().unwrap_or_default();
         let mut hosts = self.lasting_services();
         hosts.retain(|(name, _)| !jobs.iter().any(|job| job == name));
         let lasting = hosts.clone();
@@ -172,10 +173,8 @@ impl Project {
 
     /// Returns `true` if at least three services start the same program after the same dependencies.
     fn is_member_of_cluster(&self, service: &str) -> bool {
-        let (own, keys) = (
-            self.service(service),
-            ["image", "build", "entrypoint", "command", "depends_on"],
-        );
+        let own = self.service(service);
+        let keys = ["image", "build", "entrypoint", "command", "depends_on"];
         let alike = entries(&self.0["services"]).filter(|(_, other)| keys.iter().all(|key| other[key] == own[key]));
         alike.count() >= 3
     }

@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn a_limit_is_a_share_of_the_written_one() {
-        let (percent, period) = (10, Nanos::millis(200));
+        let percent = 10;
+        let period = Nanos::millis(200);
         let limited = |nano_cpus, cpu_quota| {
             let written = Quota::of(&HostConfig {
                 nano_cpus,

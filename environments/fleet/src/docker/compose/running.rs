@@ -91,7 +91,8 @@ impl RunningProject {
         stand_in: Option<&stand_in::Settings>,
         has_gates: bool,
     ) -> Result<Self> {
-        let (engine, mut project) = (Engine::connect()?, RunningProject::check(settings)?);
+        let engine = Engine::connect()?;
+        let mut project = RunningProject::check(settings)?;
         sharing::make_private(&mut project.0, settings)
             .into_iter()
             .for_each(note_once);
@@ -108,7 +109,8 @@ impl RunningProject {
         let program = run.agent_path(&config.program)?;
         let (model, network) = create(&run, &mut project, settings, &program, stand_in, has_gates)?;
         let gatekeeper = |it: &ComposeContainer| {
-            let (host, container) = (it.host, container_of(&name, it.host));
+            let host = it.host;
+            let container = container_of(&name, it.host);
             let visitor = Visitor::create(&run, &container, &sidecar_of(&container), &program)?;
             Ok(Gatekeeper {
                 host,
@@ -200,7 +202,8 @@ impl RunningProject {
     /// Returns an error if one of the hosts is a job, or if an agent does not start.
     pub fn into_hosts(self, mut config: HostBackendConfig) -> Result<impl HostBackend + use<>> {
         config.run_id.clone_from(&self.run.id);
-        let (run, names) = (&self.run, Vec::from_iter(config.hosts.iter().map(|host| host.name)));
+        let run = &self.run;
+        let names = Vec::from_iter(config.hosts.iter().map(|host| host.name));
         let remote = |name: &Name| {
             let sidecar = sidecar_of(&container_of(&project_name(&run.id), *name));
             let address = run.engine.address(&sidecar, &self.network)?;
@@ -214,14 +217,16 @@ impl RunningProject {
                 hosts.join().expect("the thread does not panic"),
             )
         });
-        let (hosts, fleet) = (hosts.into_iter().collect::<Result<_>>()?, fleet?);
+        let hosts = hosts.into_iter().collect::<Result<_>>()?;
+        let fleet = fleet?;
         let mut hosts = ComposeHosts::new(fleet, self.run, hosts);
         hosts.obstacle_to_speed = self.obstacle_to_speed;
         Ok(ContainerHosts(hosts))
     }
 
     fn host(&self, name: Name, config: &HostBackendConfig) -> Result<Host> {
-        let (run, container) = (&self.run, container_of(&project_name(&self.run.id), name));
+        let run = &self.run;
+        let container = container_of(&project_name(&self.run.id), name);
         let parts = self.containers.iter().filter(|part| part.host == Some(name));
         let mut hooks = Hooks::default();
         for part in parts.clone() {
@@ -246,7 +251,8 @@ impl RunningProject {
             let mut all = self.gatekeepers.lock().expect("the mutex is not poisoned");
             all.iter().position(|it| it.host == name).map(|at| all.swap_remove(at))
         };
-        let (sidecar, program) = (sidecar_of(&container), run.agent_path(&config.program)?);
+        let sidecar = sidecar_of(&container);
+        let program = run.agent_path(&config.program)?;
         let (visitor, pacer) = match gatekeeper {
             Some(mut keeper) => keeper.open(run).map(|()| (keeper.visitor, Some(keeper.clocks)))?,
             None => {
@@ -306,7 +312,8 @@ fn create(
         program_folder: program.rsplit_once('/').unwrap_or_default().0,
         labels: &run.labels,
     };
-    let ((mut model, network), compose) = (blueprint.build(), ComposeCommand::find(settings)?);
+    let (mut model, network) = blueprint.build();
+    let compose = ComposeCommand::find(settings)?;
     let plain = model.clone();
     let inspect = |name: &str| {
         run.engine

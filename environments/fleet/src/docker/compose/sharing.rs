@@ -54,7 +54,8 @@ fn is_of_kernel(source: &Path) -> bool {
 }
 
 fn is_shared_path(source: &Path, settings: &Compose) -> bool {
-    let (source, shared) = (real_path(source), &settings.share.paths);
+    let source = real_path(source);
+    let shared = &settings.share.paths;
     shared
         .iter()
         .any(|shared| source.starts_with(real_path(&files::folder(settings).join(shared))))
@@ -118,7 +119,8 @@ pub(super) fn check(model: &Value, settings: &Compose) -> Result<()> {
             bail!("unknown name '{name}' in {kind} of [compose.share]: use a key of `{kind}` in the compose file");
         }
     }
-    let (mut names, mut lines) = (share.services.clone(), String::new());
+    let mut names = share.services.clone();
+    let mut lines = String::new();
     for (key, service) in entries(&model["services"]).filter(|(_, it)| it["scale"] != 0 || it.get("provider").is_some())
     {
         let access = access_to_machine(service, settings);
@@ -156,7 +158,8 @@ pub(super) fn make_private(model: &mut Value, settings: &Compose) -> Vec<String>
         }
         if ["bridge", "default"].contains(&text(&service["network_mode"])) {
             remove(service, "network_mode");
-            (service["networks"], has_bridge) = (json!({BRIDGE: null}), true);
+            service["networks"] = json!({BRIDGE: null});
+            has_bridge = true;
         }
         // A proxy or a monitor of the user would find the copy by its labels.
         if share.services.is_empty() {

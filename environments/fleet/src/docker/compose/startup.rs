@@ -42,7 +42,8 @@ pub(super) fn containers(run: &ContainerRun) -> Result<Vec<Container>> {
         .engine
         .request(async |docker| docker.list_containers(Some(options)).await)?;
     let container = |listed: bollard::models::ContainerSummary| {
-        let (labels, names) = (listed.labels?, listed.names?);
+        let labels = listed.labels?;
+        let names = listed.names?;
         Some(Container {
             name: names
                 .iter()
@@ -75,15 +76,18 @@ pub(super) struct Startup<'a> {
 impl Startup<'_> {
     /// Waits for all containers. Returns those that have ended.
     pub fn settle<'c>(&self, containers: &'c [Container]) -> Result<Vec<&'c Container>> {
-        let (began, mut last_ready) = (Instant::now(), Instant::now());
+        let began = Instant::now();
+        let mut last_ready = Instant::now();
         let mut was_ready = vec![false; containers.len()];
         loop {
             let known = Vec::from_iter(containers.iter().zip(was_ready.iter().copied()));
             let is_patient = last_ready.elapsed() < JOB_PATIENCE;
             let states = map_concurrently(&known, |(it, was_ready)| self.progress(it, is_patient && !was_ready));
-            let (mut ended, mut is_settled) = (Vec::new(), true);
+            let mut ended = Vec::new();
+            let mut is_settled = true;
             for ((container, state), was_ready) in containers.iter().zip(states).zip(&mut was_ready) {
-                let (service, state) = (&container.service, state?);
+                let service = &container.service;
+                let state = state?;
                 if !matches!(state, Progress::Pending(_)) && !std::mem::replace(was_ready, true) {
                     last_ready = Instant::now();
                 }
@@ -109,7 +113,8 @@ impl Startup<'_> {
     }
 
     fn progress(&self, container: &Container, awaits_port: bool) -> Result<Progress> {
-        let (state, service) = (self.run.engine.state(&container.name)?, &container.service);
+        let state = self.run.engine.state(&container.name)?;
+        let service = &container.service;
         let is_job = self.settings.jobs.as_ref().is_some_and(|jobs| jobs.contains(service));
         let host = container
             .host

@@ -56,7 +56,8 @@ impl Move {
     fn apply(&self, text: &str) -> String {
         let mut moved = text.to_string();
         for (at, _) in text.rmatch_indices(&self.old) {
-            let (before, after) = (&text[..at], &text[at + self.old.len()..]);
+            let before = &text[..at];
+            let after = &text[at + self.old.len()..];
             let continues = after.trim_start_matches(|c: char| c.is_ascii_digit()).starts_with('.');
             if !before.ends_with(|c: char| c.is_ascii_digit() || c == '.') && (continues || !self.is_short()) {
                 moved.replace_range(at..at + self.old.len(), &self.new);
@@ -95,10 +96,8 @@ pub(super) fn make_room(model: &mut Value, engine: &Engine) -> Result<(Vec<Move>
     if fixed_subnets(model).is_empty() {
         return Ok((Vec::new(), None));
     }
-    let (address, deadline) = (
-        SocketAddr::from_abstract_name("splitbrain-subnets")?,
-        Instant::now() + TURN_PATIENCE,
-    );
+    let address = SocketAddr::from_abstract_name("splitbrain-subnets")?;
+    let deadline = Instant::now() + TURN_PATIENCE;
     while Instant::now() < deadline {
         if let Ok(turn) = UnixListener::bind_addr(&address) {
             let networks = networks_of(engine)?;
@@ -192,7 +191,8 @@ fn add_missing_subnets(model: &mut Value) {
 
 /// Moves each subnet that overlaps one of `taken`. If one cannot move, returns it and leaves `model` unchanged.
 pub(super) fn relocate(model: &mut Value, taken: &[Subnet], routes: &[Subnet]) -> Result<Vec<Move>, Subnet> {
-    let (mut moved, mut moves) = (model.clone(), Vec::new());
+    let mut moved = model.clone();
+    let mut moves = Vec::new();
     let written = fixed_subnets(model);
     for index in 0..written.len() {
         let current = fixed_subnets(&moved);
@@ -244,7 +244,8 @@ fn places(written: &str, subnet: Subnet) -> Option<(String, Vec<(String, Subnet)
         }
         Subnet(IpAddr::V6(_), _) => {
             let old = &written[..=written.find("::")?];
-            let (start, rest) = (&old[old.find(':')?..], &written[old.len()..]);
+            let start = &old[old.find(':')?..];
+            let rest = &written[old.len()..];
             Some((
                 old.to_string(),
                 (0..256)

@@ -75,7 +75,8 @@ fn a_copy_shares_no_name_or_port_and_marks_only_its_own_objects() {
         "volumes": {"data": {"name": "shop_data"}, "kept": {"name": "kept", "external": true}},
     });
     let (model, network) = copy(project, json!({"share": {"volumes": ["kept"]}}));
-    let (services, volumes) = (&model["services"], &model["volumes"]);
+    let services = &model["services"];
+    let volumes = &model["volumes"];
     assert_eq!(volumes["data"], json!({"name": "run_data", "labels": {"mark": "1"}}));
     assert_eq!(volumes["kept"], json!({"name": "kept", "external": true}));
     assert_eq!(
@@ -170,7 +171,8 @@ fn references_lead_to_the_containers_of_the_copy() {
         [&services["db-1.agent"]["ipc"], &services["db-1.agent"]["shm_size"]],
         ["shareable", "9"]
     );
-    let (proxy, debug) = (&services["proxy"], &services["debug"]);
+    let proxy = &services["proxy"];
+    let debug = &services["debug"];
     assert_eq!(
         [&proxy["network_mode"], &proxy["labels"]["splitbrain.host"]],
         ["service:app.agent", "app"]
@@ -263,7 +265,8 @@ fn access_to_the_machine_needs_a_key() {
 
 #[test]
 fn a_service_in_the_network_of_the_machine_gets_no_faults() {
-    let (tool, share) = (json!({"network_mode": "host"}), json!({"services": ["tool"]}));
+    let tool = json!({"network_mode": "host"});
+    let share = json!({"services": ["tool"]});
     assert_eq!(
         hosts(json!({"db": {}, "tool": tool}), json!({"share": share})).unwrap(),
         "db:1"

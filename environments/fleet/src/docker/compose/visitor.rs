@@ -50,11 +50,10 @@ impl Visitor {
             .engine
             .request(async |docker| docker.create_container(Some(options), spec).await);
         created.with_context(|| format!("failed to create the container {name}"))?;
-        let (program, container) = (program.to_string(), container.to_string());
         Ok(Visitor {
             name,
-            program,
-            container,
+            program: program.to_string(),
+            container: container.to_string(),
         })
     }
 
@@ -114,8 +113,11 @@ impl Visitor {
         let command = [&self.program, words::AGENT, words::SKEW, &settings].map(String::from);
         let stream = pump::start(run.engine.execute(&self.name, command.into())?, log)?;
         stream.set_read_timeout(Some(SUSPICION))?;
-        let (stream, container) = (BufReader::new(stream), self.container.clone());
-        Ok(Clocks { stream, container })
+        let stream = BufReader::new(stream);
+        Ok(Clocks {
+            stream,
+            container: self.container.clone(),
+        })
     }
 }
 
@@ -137,7 +139,8 @@ impl Clocks {
 
     /// The engine can keep the stream open after the end of the container.
     fn ask<T: DeserializeOwned>(&mut self, run: &ContainerRun, command: &impl serde::Serialize) -> Result<T> {
-        let (mut line, deadline) = (Vec::new(), Instant::now() + PATIENCE);
+        let mut line = Vec::new();
+        let deadline = Instant::now() + PATIENCE;
         writeln!(self.stream.get_mut(), "{}", serde_json::to_string(command)?)?;
         while let Err(error) = self.stream.read_until(b'\n', &mut line) {
             ensure!(

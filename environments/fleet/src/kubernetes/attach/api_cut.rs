@@ -51,10 +51,8 @@ pub(super) fn addresses(kubectl: &Kubectl) -> Result<Vec<SocketAddr>> {
         namespace: Some("default".into()),
         ..kubectl.clone()
     };
-    let (slice, service) = (
-        kubectl.object("endpointslice", "kubernetes")?,
-        kubectl.object("service", "kubernetes")?,
-    );
+    let slice = kubectl.object("endpointslice", "kubernetes")?;
+    let service = kubectl.object("service", "kubernetes")?;
     let socket = |address: &Value, ports: &Value| {
         let ip: IpAddr = address.as_str()?.parse().ok()?;
         Some(SocketAddr::new(ip, ports[0]["port"].as_u64()?.try_into().ok()?))
@@ -74,11 +72,9 @@ pub(super) fn impairment(sockets: &[SocketAddr]) -> Impairment {
         "ip6tables -w -t mangle"
     };
     let rules = String::from_iter(sockets.iter().map(|socket| {
-        let (ip, port, add) = (
-            socket.ip(),
-            socket.port(),
-            format!("{tables} -A {CHAIN} -p tcp -j DROP"),
-        );
+        let ip = socket.ip();
+        let port = socket.port();
+        let add = format!("{tables} -A {CHAIN} -p tcp -j DROP");
         format!("{add} -d {ip} --dport {port}; {add} -s {ip} --sport {port}; ")
     }));
     let attempts = String::from_iter(sockets.iter().map(|socket| {
@@ -107,7 +103,8 @@ mod tests {
             src: ends[0],
             dst: ends[1],
         });
-        let (mut blocked, links) = (BlockedLinks::default(), Vec::from_iter(links));
+        let mut blocked = BlockedLinks::default();
+        let links = Vec::from_iter(links);
         blocked.block(&links, &names(targets));
         let cut = blocked.without_api(&names(hosts)).iter().map(Name::as_str).collect();
         blocked.unblock(&links);

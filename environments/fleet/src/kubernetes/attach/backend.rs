@@ -93,13 +93,12 @@ impl AttachedPods {
 
     /// Cuts the hosts from the API server that are not on its side, and reconnects the others.
     fn update_api_cuts(&self, state: &mut State) -> Result<Vec<Proof>, String> {
-        let (down, hosts) = (
-            self.fleet.hosts_that_are_down(),
-            Vec::from_iter(state.pods.keys().copied()),
-        );
+        let down = self.fleet.hosts_that_are_down();
+        let hosts = Vec::from_iter(state.pods.keys().copied());
         let wanted = &state.blocked.without_api(&hosts) - &down;
         let before = &std::mem::replace(&mut state.cut_from_api, wanted.clone()) - &down;
-        let (cut, joined) = (Vec::from_iter(&wanted - &before), Vec::from_iter(&before - &wanted));
+        let cut = Vec::from_iter(&wanted - &before);
+        let joined = Vec::from_iter(&before - &wanted);
         let proofs = (cut
             .iter()
             .map(|host| Proof::new(host, "no connection to the API server opens")))
@@ -109,7 +108,8 @@ impl AttachedPods {
                 .map(|host| Proof::new(host, "a connection to the API server opens")),
         )
         .collect();
-        let (fault, impairment) = (API_CUT, Box::new(api_cut::impairment(&self.api)));
+        let fault = API_CUT;
+        let impairment = Box::new(api_cut::impairment(&self.api));
         let failed = |why| format!("failed to change the link to the API server: {why}");
         let cut = Action::Impair {
             hosts: cut,
@@ -170,10 +170,13 @@ impl AttachedPods {
     /// Kills the observed container of `host`, and the processes of the agent. The runner also does this before each
     /// restart, so a container that the kubelet has started in the meantime is left alone.
     fn kill(&self, host: Name) -> Result<String> {
-        let (_wait, pod, follower) = (self.waits.clone(), self.pod(host), self.follower(host));
+        let _wait = self.waits.clone();
+        let pod = self.pod(host);
+        let follower = self.follower(host);
         let instance = follower.as_ref().and_then(|follower| follower.instance());
         let end_observation = || {
-            let (hosts, unsynced) = (vec![host], Default::default());
+            let hosts = vec![host];
+            let unsynced = Default::default();
             self.on_agent(&Action::Kill { hosts, unsynced })?;
             follower.iter().for_each(|follower| follower.end());
             anyhow::Ok(())
@@ -201,7 +204,8 @@ impl AttachedPods {
 
     /// Waits until the kubelet confirms the end of a killed container.
     fn await_exit(&self, pod: &Replica, instance: &str) -> Result<String> {
-        let (deadline, name) = (Instant::now() + STATUS_DELAY, pod.name());
+        let deadline = Instant::now() + STATUS_DELAY;
+        let name = pod.name();
         loop {
             let now = self.workload.find(pod)?;
             if now.as_ref().is_none_or(|now| now.instance() != Some(instance)) {
@@ -274,7 +278,8 @@ impl AttachedPods {
     }
 
     fn change_links(&self, action: &Action, change: impl FnOnce(&mut BlockedLinks)) -> Result<Vec<Proof>, String> {
-        let (mut proofs, state) = (self.fleet.execute_action(action)?, &mut *lock(&self.state));
+        let mut proofs = self.fleet.execute_action(action)?;
+        let state = &mut *lock(&self.state);
         change(&mut state.blocked);
         proofs.extend(self.update_api_cuts(state)?);
         Ok(proofs)
@@ -287,13 +292,16 @@ impl UserContainers for AttachedPods {
     }
 
     fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
-        let (host, wait, state) = (launch.host, self.waits.clone(), &mut *lock(&self.state));
+        let host = launch.host;
+        let wait = self.waits.clone();
+        let state = &mut *lock(&self.state);
         if self.fleet.hosts_that_are_down().contains(&host) || self.workload.refresh(&state.pods[&host])?.is_none() {
             self.fleet.let_go(host);
             self.tracers.remove(host);
             self.adopt_replacement(state, host)?;
         }
-        let (pod, tracers) = (state.pods[&host].clone(), self.tracers.clone());
+        let pod = state.pods[&host].clone();
+        let tracers = self.tracers.clone();
         let proof = vec![Proof::new(host, format!("the host is the pod {}", pod.name()))];
         let at_start = move |pod: Replica| {
             drop(wait);
@@ -360,7 +368,8 @@ impl UserContainers for AttachedPods {
 
     /// The loss of an agent is the exit of the program, if another program has deleted the pod.
     fn exit_translator(&self) -> impl FnMut(ProcessExit) -> Option<ProcessExit> + Send + 'static {
-        let (workload, state) = (self.workload.clone(), self.state.clone());
+        let workload = self.workload.clone();
+        let state = self.state.clone();
         move |mut exit| {
             let (pod, follower) = {
                 let state = lock(&state);
@@ -372,7 +381,8 @@ impl UserContainers for AttachedPods {
             };
             if exit.is_host_lost && matches!(workload.refresh(&pod), Ok(None)) {
                 follower?.end();
-                (exit.exit_reason, exit.is_host_lost) = ("the pod was deleted".into(), false);
+                exit.exit_reason = "the pod was deleted".into();
+                exit.is_host_lost = false;
             } else if let Some(outcome) = follower.filter(|_| !exit.is_host_lost).and_then(|it| it.outcome()) {
                 // The program has not crashed if its log is unreadable.
                 exit.is_host_lost = outcome.is_err();

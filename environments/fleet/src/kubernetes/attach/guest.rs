@@ -77,13 +77,15 @@ impl Agents {
         container: Value,
         is_needed: impl Fn(&Replica) -> bool,
     ) -> Result<Replica> {
-        let (Workload { kubectl, namespace, .. }, name) = (&self.workload, pod.name());
+        let Workload { kubectl, namespace, .. } = &self.workload;
+        let name = pod.name();
         let present = || {
             let pod = (self.workload.refresh(pod)?).with_context(|| format!("the pod {name} was deleted"))?;
             ensure!(is_needed(&pod), "the container of the pod {name} has ended");
             Ok(pod)
         };
-        let (mut changed, own_name) = (present()?.0, container["name"].as_str().unwrap_or_default().to_string());
+        let mut changed = present()?.0;
+        let own_name = container["name"].as_str().unwrap_or_default().to_string();
         let mut containers = changed["spec"]["ephemeralContainers"]
             .as_array()
             .cloned()

@@ -65,7 +65,8 @@ mod tests {
                 .map(|(n, time)| format!("2026-01-02T03:04:{time}Z {n}")),
         );
         for (first, second) in (0..=log.len()).flat_map(|first| (0..=log.len()).map(move |second| (first, second))) {
-            let (mut position, mut read) = (LogPosition::after("2026-01-02T03:04:00.1Z"), String::new());
+            let mut position = LogPosition::after("2026-01-02T03:04:00.1Z");
+            let mut read = String::new();
             for length in [first, second, log.len()] {
                 let flag = position.rewind().unwrap();
                 let since = &flag["--since-time=".len()..][..SECOND];

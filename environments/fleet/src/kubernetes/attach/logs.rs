@@ -47,7 +47,8 @@ impl Follower {
         is_signal: Option<IsSignal>,
         at_start: impl FnOnce(Replica) + Send + 'static,
     ) -> Result<(Arc<Follower>, Output)> {
-        let (follower, (sender, output)) = (Arc::new(Follower::default()), Output::channel());
+        let follower = Arc::new(Follower::default());
+        let (sender, output) = Output::channel();
         let own = follower.clone();
         spawn_named("pod log", move || {
             let mut reader = Reader {
@@ -129,7 +130,8 @@ impl<'a> Reader<'a> {
         self.skip_earlier_lines(&instance, is_signal)?;
         self.follower.gate.open_after(Duration::ZERO);
         at_start(pod);
-        let (mut worked_at, mut is_first) = (Instant::now(), true);
+        let mut worked_at = Instant::now();
+        let mut is_first = true;
         loop {
             let began = Instant::now();
             self.stream(&instance, std::mem::take(&mut is_first))?;
@@ -210,10 +212,8 @@ impl<'a> Reader<'a> {
         // SAFETY: the closure only makes a system call.
         unsafe { command.pre_exec(|| Ok(nix::sys::prctl::set_pdeathsig(nix::sys::signal::SIGKILL)?)) };
         let mut child = command.spawn().context(MISSING)?;
-        let (mut output, mut line) = (
-            BufReader::new(child.stdout.take().expect("the stream is piped")),
-            Vec::new(),
-        );
+        let mut output = BufReader::new(child.stdout.take().expect("the stream is piped"));
+        let mut line = Vec::new();
         *self.follower.kubectl.lock().expect("the mutex is not poisoned") = Some(child);
         // The next connection repeats an incomplete line.
         while !self.follower.gate.has_ended() && output.read_until(b'\n', &mut line)? > 0 && line.pop() == Some(b'\n') {
@@ -233,7 +233,8 @@ impl<'a> Reader<'a> {
         while !self.follower.gate.has_ended()
             && let Some(ended) = exit(self)?
         {
-            let (since, mut arguments) = (self.position.rewind(), self.arguments().to_vec());
+            let since = self.position.rewind();
+            let mut arguments = self.arguments().to_vec();
             arguments.extend(
                 since
                     .as_deref()

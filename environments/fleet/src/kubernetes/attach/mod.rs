@@ -47,7 +47,8 @@ pub fn start(config: HostBackendConfig, plan: &Plan, is_signal: Option<IsSignal>
     let reads_https = signal.is_some_and(|signal| signal.url.as_ref().is_some_and(|url| url.starts_with("https:")));
     ensure!(!settings.image.is_empty(), super::MISSING_IMAGE);
     let workload = Workload::open(settings)?;
-    let (pods, api) = (workload.pods()?, api_cut::addresses(&workload.kubectl)?);
+    let pods = workload.pods()?;
+    let api = api_cut::addresses(&workload.kubectl)?;
     let find = |host: &ComposeContainer| {
         let pod = pods.iter().find(|pod| Some(pod.name()) == host.container.as_deref());
         let pod = pod.with_context(|| format!("the pod of {} has ended: start the run again", host.host))?;

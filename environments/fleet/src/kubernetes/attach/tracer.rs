@@ -46,7 +46,8 @@ struct Tracer {
 impl Tracer {
     fn ask(&mut self, order: Order) -> Result<String> {
         let id = self.instance.rsplit('/').next().unwrap_or_default();
-        let (request, mut line) = (format!("{}\n", serde_json::json!((order, id))), String::new());
+        let request = format!("{}\n", serde_json::json!((order, id)));
+        let mut line = String::new();
         let sent = self.stream.get_ref().write_all(request.as_bytes());
         let read = sent.and_then(|()| self.stream.read_line(&mut line));
         let answer = read.ok().and_then(|_| serde_json::from_str::<Answer>(&line).ok());
@@ -160,7 +161,8 @@ impl Tracers {
         let mut container = self.agents.container(&name, &arguments, &["SYS_PTRACE"]);
         container["targetContainerName"] = pod.container().into();
         (self.agents).run_container(pod, container, |pod| pod.instance() == Some(instance))?;
-        let (attachment, log) = (Mutex::default(), File::options().write(true).open("/dev/null")?);
+        let attachment = Mutex::default();
+        let log = File::options().write(true).open("/dev/null")?;
         let stream = pod::upload(&workload.kubectl, (pod.name(), &name), program, log, &attachment);
         let stream = stream.inspect_err(|_| pod::end(&attachment))?;
         let heartbeats = stream.try_clone();

@@ -128,15 +128,18 @@ fn examine(plan: &Plan, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Ve
 /// # Errors
 /// Returns an error if a machine has not opted in, is in use, or does not run its units.
 pub fn targets(plan: &Plan) -> Result<Vec<Machine>> {
-    let (tables, listed) = (tables(plan), selected_machines(plan)?);
+    let tables = tables(plan);
+    let listed = selected_machines(plan)?;
     let tables_of = |it: &ListedMachine| Vec::from_iter(tables.iter().filter(|t| selects(t.1, &it.name, &it.groups)));
     let wanted = Vec::from_iter(listed.iter().map(|(_, machine)| {
         let units = tables_of(machine).into_iter().flat_map(|(_, keys)| keys.units.clone());
         (machine, units.collect())
     }));
-    let (surveys, mut targets) = (examine(plan, &wanted)?, Vec::<Machine>::new());
+    let surveys = examine(plan, &wanted)?;
+    let mut targets = Vec::<Machine>::new();
     for ((machine, units), survey) in wanted.iter().zip(&surveys) {
-        let (name, (role, _)) = (&machine.name, tables_of(machine)[0]);
+        let name = &machine.name;
+        let (role, _) = tables_of(machine)[0];
         let is_judged = *role == tables[0].0;
         ensure!(
             if is_judged {
@@ -153,8 +156,10 @@ pub fn targets(plan: &Plan) -> Result<Vec<Machine>> {
             host_name(name, survey, &targets),
             address.with_context(|| name.clone())?,
         );
-        (target.role, target.name) = (*role, name.clone());
-        (target.hostname, target.units) = (survey.hostname.clone(), survey.units.clone());
+        target.role = *role;
+        target.name = name.clone();
+        target.hostname = survey.hostname.clone();
+        target.units = survey.units.clone();
         target.virtual_address = (survey.virtual_address).filter(|ip| surveys.iter().any(|it| it.has(*ip)));
         target.grace = survey.grace.filter(|_| is_judged);
         targets.push(target);
@@ -197,7 +202,8 @@ fn host_name(listed: &str, survey: &Survey, taken: &[Machine]) -> Name {
 /// # Errors
 /// Returns the errors of [`targets`], and those of [`Fleet::start`].
 pub fn start(config: HostBackendConfig, plan: &Plan) -> Result<Arc<Fleet>> {
-    let (deploy, mut listed) = (&plan.deploy, selected_machines(plan)?);
+    let deploy = &plan.deploy;
+    let mut listed = selected_machines(plan)?;
     let mut machines = Vec::new();
     for target in &deploy.targets {
         let at = listed.iter().position(|(_, machine)| machine.name == target.name);

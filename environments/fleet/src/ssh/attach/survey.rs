@@ -50,7 +50,8 @@ impl Survey {
             facts.get("busy").is_none(),
             "another run uses the machine, or a killed run has left changes: wait for its end, or run `splitbrain heal`"
         );
-        let (mut units, mut ids) = (Vec::new(), Vec::new());
+        let mut units = Vec::new();
+        let mut ids = Vec::new();
         for (n, unit) in wanted.iter().enumerate() {
             let text = facts.get(&format!("unit-{n}")).unwrap_or_default();
             let value = |key: &str| {

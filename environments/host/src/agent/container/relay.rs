@@ -156,7 +156,8 @@ fn answer(mut stream: UnixStream) -> io::Result<()> {
 }
 
 fn receive_streams(stream: &UnixStream) -> io::Result<[OwnedFd; 3]> {
-    let (mut byte, mut space) = ([0], nix::cmsg_space!([RawFd; 3]));
+    let mut byte = [0];
+    let mut space = nix::cmsg_space!([RawFd; 3]);
     let mut buffers = [IoSliceMut::new(&mut byte)];
     let message = recvmsg::<()>(
         stream.as_raw_fd(),

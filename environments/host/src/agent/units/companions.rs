@@ -23,7 +23,8 @@ fn listed(state: &StateDir, unit: &Unit) -> BTreeSet<String> {
 /// precede a kill.
 pub(super) fn remember(state: &StateDir, units: &[Unit]) -> Result<(), String> {
     for unit in units {
-        let (mut found, mut next) = (listed(state, unit), unit.companions.clone());
+        let mut found = listed(state, unit);
+        let mut next = unit.companions.clone();
         while !next.is_empty() {
             let active = Unit::read(&next)?.into_iter().filter(|it| it.state == "active");
             let new = active.filter(|it| it.id != unit.id && found.insert(it.id.clone()));

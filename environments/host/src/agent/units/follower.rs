@@ -36,9 +36,11 @@ pub(crate) fn follow(settings: &str) -> i32 {
 }
 
 fn run(settings: &str) -> Result<i32, Box<dyn Error>> {
-    let (settings, state): (FollowedUnits, _) = (serde_json::from_str(settings)?, StateDir::from_env());
+    let settings: FollowedUnits = serde_json::from_str(settings)?;
+    let state = StateDir::from_env();
     let mut observed = ObservedLines::new(open_pipe(settings.pipe.as_deref())?, RegexSet::new(&settings.signals)?);
-    let (cursor, mut units) = (Cursor::at_end()?, Unit::read(&settings.units)?);
+    let cursor = Cursor::at_end()?;
+    let mut units = Unit::read(&settings.units)?;
     let entries = cursor.follow(&units)?;
     if settings.restarts_first {
         if !units[0].invocation.is_empty() {
@@ -53,7 +55,8 @@ fn run(settings: &str) -> Result<i32, Box<dyn Error>> {
     }
     let stopped = Vec::from_iter(units.iter().filter(|unit| unit.state != "active").cloned());
     start(&state, "start", &stopped)?;
-    let (mut late, mut exit) = (Vec::new(), None);
+    let mut late = Vec::new();
+    let mut exit = None;
     for tick in 0.. {
         loop {
             match entries.try_recv() {
@@ -125,12 +128,11 @@ struct ObservedLines<W> {
 
 impl<W: Write> ObservedLines<W> {
     fn new(pipe: W, signals: RegexSet) -> ObservedLines<W> {
-        let (current, ended) = (None, BTreeSet::new());
         ObservedLines {
             pipe,
             signals,
-            current,
-            ended,
+            current: None,
+            ended: BTreeSet::new(),
         }
     }
 

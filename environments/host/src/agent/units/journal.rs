@@ -122,7 +122,8 @@ impl Cursor {
         // If the cursor is no entry of these units, `--after-cursor` of older versions skips one of their entries.
         arguments.extend(self.0.as_ref().map(|entry| format!("--cursor={}", entry.cursor)));
         arguments.extend(units.iter().map(|unit| format!("--unit={}", unit.id)));
-        let (entries, start) = (Entries::read(&arguments)?, self.microseconds());
+        let entries = Entries::read(&arguments)?;
+        let start = self.microseconds();
         let (sender, receiver) = sync_channel(WAITING_ENTRIES);
         spawn_named("journal", move || {
             let mut later = entries.filter(|entry| entry.microseconds() > start);

@@ -113,7 +113,8 @@ impl Units {
     /// Carries out `command` on the units, and lets `executor` do the rest.
     pub fn execute(&mut self, executor: &mut Executor, command: &HostCommand) -> Result<Vec<Proof>, String> {
         use HostCommand::*;
-        let (host, units) = (self.host, Unit::read(&self.names)?);
+        let host = self.host;
+        let units = Unit::read(&self.names)?;
         self.timeout = executor.action_timeout();
         (executor.process_table).adopt_groups(units.iter().filter_map(|unit| unit.group.clone()));
         if let Impair(fault, impairment, _) = command {

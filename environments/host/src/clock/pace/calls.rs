@@ -194,8 +194,10 @@ fn answer(action: u32) -> Step {
 
 /// Returns the steps that stop a call, unless it waits forever or not at all.
 fn if_timed(position: usize, unit: Unit) -> Vec<Step> {
-    let (trace, allow) = (answer(libc::SECCOMP_RET_TRACE), answer(libc::SECCOMP_RET_ALLOW));
-    let (low, high) = (load_argument(position), load(20 + 8 * position));
+    let trace = answer(libc::SECCOMP_RET_TRACE);
+    let allow = answer(libc::SECCOMP_RET_ALLOW);
+    let low = load_argument(position);
+    let high = load(20 + 8 * position);
     match unit {
         Unit::Millis => vec![low, equals(0, 2, 0), equals(u32::MAX, 1, 0), trace, allow],
         _ => vec![low, equals(0, 0, 2), high, equals(0, 1, 0), trace, allow],
@@ -204,7 +206,8 @@ fn if_timed(position: usize, unit: Unit) -> Vec<Step> {
 
 /// Returns the filter as an array of `sock_filter`.
 pub(super) fn filter() -> Vec<u8> {
-    let (trace, allow) = (answer(libc::SECCOMP_RET_TRACE), answer(libc::SECCOMP_RET_ALLOW));
+    let trace = answer(libc::SECCOMP_RET_TRACE);
+    let allow = answer(libc::SECCOMP_RET_ALLOW);
     let fail = |error: i32| answer(libc::SECCOMP_RET_ERRNO | error.cast_unsigned());
     let mut steps = vec![load(4), equals(AUDIT_ARCH, 1, 0), allow, load(0)];
     let mut on = |number: c_long, body: &[Step]| {
@@ -233,7 +236,8 @@ pub(super) fn filter() -> Vec<u8> {
         on(number, &[load_argument(path + 1), flags, reads, trace, allow]);
     }
     let option = |(level, name): (i32, i32)| {
-        let (level, name) = (equals(level.cast_unsigned(), 0, 3), equals(name.cast_unsigned(), 0, 1));
+        let level = equals(level.cast_unsigned(), 0, 3);
+        let name = equals(name.cast_unsigned(), 0, 1);
         [load_argument(1), level, load_argument(2), name, trace]
     };
     on(

@@ -66,8 +66,11 @@ impl Pacer {
 
     /// Returns what a child needs to be traced. No order may be sent until the child has started its program.
     pub fn admission(&self) -> io::Result<Admission> {
-        let (socket, pacer) = (self.socket.try_clone()?, self.pid);
-        Ok(Admission { socket, pacer })
+        let socket = self.socket.try_clone()?;
+        Ok(Admission {
+            socket,
+            pacer: self.pid,
+        })
     }
 
     fn ask(&self, order: &Order) -> Answer {
@@ -125,7 +128,8 @@ impl Admission {
 fn keep_capabilities() -> io::Result<()> {
     // The header selects version 3 and the calling thread. The words are the effective, the permitted and the
     // inheritable set (capget(2)).
-    let (mut header, mut sets) = ([0x2008_0522_u32, 0], [0_u32; 6]);
+    let mut header = [0x2008_0522_u32, 0];
+    let mut sets = [0_u32; 6];
     // SAFETY: the pointers are valid during the system calls.
     unsafe {
         libc::syscall(libc::SYS_capget, &raw mut header, &raw mut sets);

@@ -19,8 +19,11 @@ pub struct TimeLine {
 
 impl Default for TimeLine {
     fn default() -> TimeLine {
-        let (at, lead, speed) = (0, 0, 1);
-        TimeLine { at, lead, speed }
+        TimeLine {
+            at: 0,
+            lead: 0,
+            speed: 1,
+        }
     }
 }
 
@@ -138,7 +141,9 @@ pub(super) fn offset_of(clock: libc::clockid_t) -> i64 {
         return 0;
     }
     let attempt = |_| {
-        let (before, time, after) = (real_now(), skew_params::read(clock), real_now());
+        let before = real_now();
+        let time = skew_params::read(clock);
+        let after = real_now();
         (after - before, time - before.midpoint(after))
     };
     (0..3).map(attempt).min().map_or(0, |(_, offset)| offset)
@@ -153,7 +158,8 @@ mod tests {
 
     #[test]
     fn no_change_of_the_speed_sets_the_time_back() {
-        let (mut line, mut now) = (TimeLine::default(), 100 * SECOND);
+        let mut line = TimeLine::default();
+        let mut now = 100 * SECOND;
         for speed in [20, 1, 7, 40, 3, 1] {
             let next = line.with_speed(speed, now);
             assert!((0..SECOND / 2).contains(&(next.time_at(now) - line.time_at(now))));
@@ -162,7 +168,8 @@ mod tests {
                 SECOND * i64::from(speed)
             );
             assert_eq!(next.real_wait(now, next.time_at(now + SECOND)), SECOND);
-            (line, now) = (next, now + SECOND);
+            line = next;
+            now = now + SECOND;
         }
         assert_eq!(line.real_wait(now, i64::MIN), 0);
     }
@@ -176,7 +183,8 @@ mod tests {
             ..Skew::default()
         };
         let skew = SkewParams::default().with_skew(&skew, &line.readings());
-        let (combined, real) = (line.parameters(&skew), real_now() + 7 * SECOND);
+        let combined = line.parameters(&skew);
+        let real = real_now() + 7 * SECOND;
         let expected = skew.0[MONOTONIC].skewed_time(line.time_at(real));
         assert!((combined.0[MONOTONIC].skewed_time(real) - expected).abs() < 1000);
         assert!(expected > line.time_at(real) + 38 * SECOND);

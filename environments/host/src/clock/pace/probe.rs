@@ -28,7 +28,8 @@ pub struct Readings {
 
 fn real_time() -> i64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    let (clock, mark) = (libc::CLOCK_MONOTONIC, REAL_TIME_MARK as usize);
+    let clock = libc::CLOCK_MONOTONIC;
+    let mark = REAL_TIME_MARK as usize;
     // SAFETY: the pointer refers to a valid timespec.
     unsafe {
         libc::syscall(
@@ -55,8 +56,11 @@ pub(super) fn run(requested: u64) -> i32 {
             break;
         }
     }
-    let (before, clocks, after) = (real_time(), CLOCKS.map(|(clock, _)| read(clock)), real_time());
-    let (real, sleep) = ([before, after], [requested.cast_signed(), shortest]);
+    let before = real_time();
+    let clocks = CLOCKS.map(|(clock, _)| read(clock));
+    let after = real_time();
+    let real = [before, after];
+    let sleep = [requested.cast_signed(), shortest];
     println!("{}", serde_json::json!(Readings { real, clocks, sleep }));
     0
 }
@@ -100,11 +104,17 @@ mod tests {
 
     #[test]
     fn real_clocks_and_real_sleeps_are_no_proof() {
-        let (line, now) = (TimeLine::default().with_speed(10, real_now() - SECOND), real_now());
+        let line = TimeLine::default().with_speed(10, real_now() - SECOND);
+        let now = real_now();
         let check = |lead: [i64; 2], slept| {
             let clocks = [0, 1].map(|n| now + offset_of(CLOCKS[n].0) + lead[n]);
-            let (real, sleep) = ([now, now], [10 * SLEEP, slept]);
-            Readings { real, clocks, sleep }.check(&line).is_ok()
+            Readings {
+                real: [now, now],
+                clocks,
+                sleep: [10 * SLEEP, slept],
+            }
+            .check(&line)
+            .is_ok()
         };
         let lead = line.lead_at(now);
         assert!(check([lead, lead], SLEEP));

@@ -120,7 +120,8 @@ impl Setting {
 
     pub fn key(&self) -> Key {
         let option = |position| (self.call.number == libc::SYS_setsockopt).then(|| self.call.int(position));
-        let (level, name) = (option(1).unwrap_or(0), option(2).unwrap_or(0));
+        let level = option(1).unwrap_or(0);
+        let name = option(2).unwrap_or(0);
         (self.call.number, self.call.int(0), level, name)
     }
 
@@ -145,7 +146,9 @@ impl Setting {
 
     /// Returns the call that makes this setting on `line`. `scratch` is the address of 32 free bytes.
     pub fn call_on(&mut self, line: &TimeLine, memory: &File, scratch: u64) -> Option<Call> {
-        let (mut call, now, speed) = (self.call, real_now(), i64::from(line.speed()));
+        let mut call = self.call;
+        let now = real_now();
+        let speed = i64::from(line.speed());
         let (position, unit) = timer_argument(&call);
         let (position, bytes) = match &mut self.value {
             Value::Off if call.number == libc::SYS_setsockopt => return Some(call),

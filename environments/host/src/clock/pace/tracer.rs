@@ -358,12 +358,16 @@ impl Tracer {
     /// Notes that a process has started a program. Its other threads have ended.
     fn restart(&mut self, pid: i32) {
         self.threads.retain(|tid, thread| thread.pid != pid || *tid == pid);
-        (self.threads.entry(pid)).and_modify(|it| (it.inside, it.interrupted) = (None, None));
+        (self.threads.entry(pid)).and_modify(|it| {
+            it.inside = None;
+            it.interrupted = None;
+        });
         let old = self.processes.remove(&pid);
         self.add_process(pid, true);
         if let (Some(mut old), Some(new)) = (old, self.processes.get_mut(&pid)) {
             old.settings.retain(|key, _| key.0 != libc::SYS_timer_settime);
-            (new.settings, new.injected_calls) = (old.settings, old.injected_calls);
+            new.settings = old.settings;
+            new.injected_calls = old.injected_calls;
         }
         if let Some(server) = redis::server(pid) {
             self.threads
@@ -393,7 +397,8 @@ impl Tracer {
         if !self.threads.contains_key(&tid) {
             self.add_thread(tid);
         }
-        let (signal, event) = (libc::WSTOPSIG(status), status >> 16);
+        let signal = libc::WSTOPSIG(status);
+        let event = status >> 16;
         let thread = self.threads.get_mut(&tid).expect("the thread was added");
         thread.is_stopped = event == libc::PTRACE_EVENT_STOP && signal != libc::SIGTRAP;
         let mut delivered = 0;
@@ -440,14 +445,17 @@ impl Tracer {
     /// Handles the entry of a call. `is_timed` says that the filter has stopped it.
     fn enter(&mut self, tid: i32, is_timed: bool) -> Option<()> {
         let thread = self.threads.get_mut(&tid)?;
-        let (pid, regs, line) = (thread.pid, Regs::from_thread(tid).ok()?, &self.line);
+        let pid = thread.pid;
+        let regs = Regs::from_thread(tid).ok()?;
+        let line = &self.line;
         let Process {
             memory,
             settings,
             injected_calls,
             ..
         } = self.processes.get_mut(&pid)?;
-        let (call, free) = (regs.system_call(), scratch(&regs, 32));
+        let call = regs.system_call();
+        let free = scratch(&regs, 32);
         let mut next_injected_call = || {
             std::iter::from_fn(|| injected_calls.pop()).find_map(|injected_call| {
                 let call = match injected_call {
@@ -500,7 +508,8 @@ impl Tracer {
                     return None;
                 }
             };
-            let (changed, key) = (setting.call_on(line, memory, free)?, setting.key());
+            let changed = setting.call_on(line, memory, free)?;
+            let key = setting.key();
             if settings.len() >= MANY_SETTINGS && settings.len().is_power_of_two() {
                 settings.retain(|_, setting| setting.is_in_effect(pid));
             }
@@ -520,8 +529,10 @@ impl Tracer {
     /// Handles the exit of a call that `enter` has changed.
     fn leave(&mut self, tid: i32) -> Option<()> {
         let thread = self.threads.get_mut(&tid)?;
-        let ((own, purpose), pid) = (thread.inside.take()?, thread.pid);
-        let (call, process) = (own.system_call(), self.processes.get_mut(&pid)?);
+        let (own, purpose) = thread.inside.take()?;
+        let pid = thread.pid;
+        let call = own.system_call();
+        let process = self.processes.get_mut(&pid)?;
         let result = Regs::from_thread(tid).ok()?.return_value().cast_signed();
         let result = match purpose {
             Purpose::Wait(deadline) => {

@@ -34,7 +34,8 @@ impl Unit {
         let mut bytes = [0; 16];
         memory.read_exact_at(&mut bytes, address).ok()?;
         let word = |at: usize| i64::from_ne_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-        let (seconds, part) = (word(0), word(8).checked_mul(self.nanos())?);
+        let seconds = word(0);
+        let part = word(8).checked_mul(self.nanos())?;
         // `select` accepts a whole second in the second word.
         let most = if self == Unit::Timeval { 1000 * SECOND } else { SECOND };
         ((0..MAX_SECONDS).contains(&seconds) && (0..most).contains(&part)).then(|| seconds * SECOND + part)
@@ -56,7 +57,8 @@ pub(super) fn deadline(call: &Call, memory: &File, line: &TimeLine) -> Option<i6
 
 /// Returns the call that ends at `deadline` on `line`. `scratch` is the address of 16 free bytes.
 pub(super) fn shortened(mut call: Call, deadline: i64, memory: &File, scratch: u64, line: &TimeLine) -> Option<Call> {
-    let ((position, unit, origin), now) = (call.timeout()?, real_now());
+    let (position, unit, origin) = call.timeout()?;
+    let now = real_now();
     let wait = line.real_wait(now, deadline);
     let time = match origin {
         Origin::Now => wait,

@@ -108,7 +108,9 @@ mod tests {
     /// Returns what the server and the client get, and the number of failed requests.
     fn filter(keys: &str, parts: &[&[u8]]) -> (String, String, u64) {
         let fault: ConnectionFault = serde_json::from_str(keys).unwrap();
-        let (failed, mut server, mut client) = (AtomicU64::new(0), Vec::new(), Vec::new());
+        let failed = AtomicU64::new(0);
+        let mut server = Vec::new();
+        let mut client = Vec::new();
         let mut filter = Filter::new(fault.failing_requests().unwrap(), &failed);
         for part in parts {
             let output = filter.pass_request(part);
@@ -137,10 +139,8 @@ mod tests {
 
     #[test]
     fn a_write_to_redis_is_replaced_in_its_place() {
-        let (get, set) = (
-            "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n",
-            "*3\r\n$3\r\nset\r\n$1\r\nk\r\n$2\r\n\r\n\r\n",
-        );
+        let get = "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n";
+        let set = "*3\r\n$3\r\nset\r\n$1\r\nk\r\n$2\r\n\r\n\r\n";
         let all = format!("{get}{set}{get}");
         for size in 1..all.len() {
             let (server, _, failed) = filter(
@@ -199,11 +199,10 @@ mod tests {
 
     #[test]
     fn postgresql_gets_no_setting_that_a_pool_refuses_or_keeps() {
-        let (before, after) = (
-            "Sdefault_transaction_read_only\0off\0",
-            "Sdefault_transaction_read_only\0on\0",
-        );
-        let (guard, refusal) = ("CSET\0", "ESERROR\0C25006\0\0");
+        let before = "Sdefault_transaction_read_only\0off\0";
+        let after = "Sdefault_transaction_read_only\0on\0";
+        let guard = "CSET\0";
+        let refusal = "ESERROR\0C25006\0\0";
         let (server, client, failed) = exchange(
             &[STARTUP, &messages(&["QSELECT ';';DELETE FROM t\0", "QROLLBACK\0"])].concat(),
             &messages(&[

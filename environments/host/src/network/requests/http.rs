@@ -21,7 +21,8 @@ pub fn step(data: &[u8], wanted: &FailingRequests, status: (u16, &str)) -> Step 
         Err(_) => return Step::Foreign,
     };
     let header = |name: &str| request.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name));
-    let (method, target) = (request.method.unwrap_or_default(), request.path.unwrap_or_default());
+    let method = request.method.unwrap_or_default();
+    let target = request.path.unwrap_or_default();
     let path = target.split('?').next().unwrap_or_default();
     let has_method = |list: &String| list.split(',').any(|it| it.trim().eq_ignore_ascii_case(method));
     let is_chosen = wanted.method.as_ref().is_none_or(has_method)

@@ -59,7 +59,8 @@ impl Proxy {
             failed: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
         });
-        let (port, own) = (listener.local_addr()?.port(), Arc::clone(&shared));
+        let port = listener.local_addr()?.port();
+        let own = Arc::clone(&shared);
         std::thread::Builder::new().spawn(move || accept(&listener, &own))?;
         Ok(Proxy { port, shared })
     }

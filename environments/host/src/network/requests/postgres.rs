@@ -125,7 +125,9 @@ impl Session {
     /// Removes the complete messages from data of the server. Returns them as the client gets them, and the number of
     /// refused writes.
     pub fn take_replies(&mut self, data: &mut Vec<u8>) -> (Vec<u8>, u64) {
-        let (mut replies, mut refusals, mut end) = (Vec::new(), 0, 0);
+        let mut replies = Vec::new();
+        let mut refusals = 0;
+        let mut end = 0;
         while let Some((kind, body)) = first_message(&data[end..]) {
             end += 5 + body.len();
             refusals += u64::from(kind == b'E' && contains_any(body, &[READ_ONLY, IN_RECOVERY]));

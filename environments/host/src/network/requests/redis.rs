@@ -57,7 +57,8 @@ fn inline(data: &[u8]) -> Result<(&[u8], usize), Step> {
 
 /// Returns the name and the length of a command that is an array of strings.
 fn array(data: &[u8]) -> Result<(&[u8], usize), Step> {
-    let (mut end, mut name) = (0, None);
+    let mut end = 0;
+    let mut name = None;
     for _ in 0..number(data, &mut end, b'*')? {
         let length = number(data, &mut end, b'$')?;
         let string = data.get(end..end + length + 2).ok_or(Step::Incomplete)?;

@@ -16,7 +16,8 @@ pub enum Statement {
 /// Returns the text of each statement with its semicolon, and its kind.
 pub fn statements(mut query: &[u8]) -> impl Iterator<Item = (&[u8], Statement)> {
     std::iter::from_fn(move || {
-        let (mut end, mut tokens) = (0, Vec::new());
+        let mut end = 0;
+        let mut tokens = Vec::new();
         while end < query.len() {
             let token = &query[end..end + token_length(&query[end..])];
             end += token.len();
@@ -68,7 +69,8 @@ fn token_length(text: &[u8]) -> usize {
 
 /// Comments nest.
 fn comment_length(text: &[u8]) -> usize {
-    let (mut end, mut depth) = (2, 1);
+    let mut end = 2;
+    let mut depth = 1;
     while depth > 0 && end < text.len() {
         (end, depth) = match text[end..] {
             [b'/', b'*', ..] => (end + 2, depth + 1),

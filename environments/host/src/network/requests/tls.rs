@@ -17,7 +17,8 @@ impl Interceptor {
         let key = PKey::from_ec_key(ec::EcKey::generate(&curve)?)?;
         let mut name = x509::X509Name::builder()?;
         name.append_entry_by_nid(Nid::COMMONNAME, "splitbrain")?;
-        let (name, mut certificate) = (name.build(), x509::X509::builder()?);
+        let name = name.build();
+        let mut certificate = x509::X509::builder()?;
         certificate.set_subject_name(&name)?;
         certificate.set_issuer_name(&name)?;
         certificate.set_not_before(&*Asn1Time::from_unix(0)?)?;

@@ -29,7 +29,9 @@ pub(super) struct Acceptor(SslAcceptor);
 fn begin(subject: &str, issuer: Option<&X509>) -> io::Result<(X509Builder, PKey<Private>)> {
     let curve = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1)?;
     let key = PKey::from_ec_key(EcKey::generate(&curve)?)?;
-    let (mut name, mut serial, mut builder) = (X509Name::builder()?, BigNum::new()?, X509::builder()?);
+    let mut name = X509Name::builder()?;
+    let mut serial = BigNum::new()?;
+    let mut builder = X509::builder()?;
     name.append_entry_by_nid(Nid::COMMONNAME, subject)?;
     serial.rand(127, MsbOption::ONE, false)?;
     let name = name.build();
@@ -103,7 +105,8 @@ pub(super) fn java_store(pem: &[u8]) -> io::Result<Vec<u8>> {
         .concat();
     let text = |text: &str| [&(text.len() as u16).to_be_bytes()[..], text.as_bytes()].concat();
     for (number, certificate) in certificates.iter().enumerate() {
-        let (der, created) = (certificate.to_der()?, 0_u64);
+        let der = certificate.to_der()?;
+        let created = 0_u64;
         store.extend(TRUSTED_CERTIFICATE.to_be_bytes());
         store.extend(text(&format!("authority-{number}")));
         store.extend(created.to_be_bytes());

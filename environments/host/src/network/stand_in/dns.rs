@@ -56,7 +56,9 @@ pub(super) fn serve(
     names: &Directory,
     report: &Reporter,
 ) {
-    let (socket, mut buffer, mut reported) = (Arc::new(socket), [0; MAX_MESSAGE], BTreeSet::new());
+    let socket = Arc::new(socket);
+    let mut buffer = [0; MAX_MESSAGE];
+    let mut reported = BTreeSet::new();
     loop {
         let Ok((length, client)) = socket.recv_from(&mut buffer) else {
             continue;
@@ -71,7 +73,9 @@ pub(super) fn serve(
                 report(Report::Resolved(query.name));
             }
         } else if Arc::strong_count(&socket) <= MAX_OPEN_QUERIES {
-            let (socket, message, failure) = (socket.clone(), buffer[..length].to_vec(), query.failure());
+            let socket = socket.clone();
+            let message = buffer[..length].to_vec();
+            let failure = query.failure();
             let pass_on = move || drop(socket.send_to(&ask(resolver, &message).unwrap_or(failure), client));
             // A client repeats a query that gets no answer.
             let _ = spawn_named("stand-in query", pass_on);
@@ -85,7 +89,8 @@ fn ask(resolver: SocketAddrV4, message: &[u8]) -> io::Result<Vec<u8>> {
     } else {
         Ipv4Addr::UNSPECIFIED
     };
-    let (socket, mut answer) = (UdpSocket::bind((sender, 0))?, [0; MAX_MESSAGE]);
+    let socket = UdpSocket::bind((sender, 0))?;
+    let mut answer = [0; MAX_MESSAGE];
     SockRef::from(&socket).set_mark(OWN_MARK)?;
     socket.set_read_timeout(Some(PATIENCE))?;
     socket.connect(resolver)?;

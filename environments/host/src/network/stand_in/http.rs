@@ -32,7 +32,9 @@ fn decode(decoder: &mut Connection, bytes: &[u8]) -> io::Result<Option<Request>>
 
 /// Answers one request. Returns whether the connection stays open.
 fn exchange(session: &mut Session, answers: &BTreeMap<String, Answer>) -> io::Result<bool> {
-    let (mut decoder, mut bytes, mut complete) = (Connection::default(), Vec::<u8>::new(), None);
+    let mut decoder = Connection::default();
+    let mut bytes = Vec::<u8>::new();
+    let mut complete = None;
     while complete.is_none() && !bytes.ends_with(b"\n\r\n") && !bytes.ends_with(b"\n\n") {
         let line = session.read_line(None)?;
         complete = decode(&mut decoder, &line)?;
@@ -59,7 +61,8 @@ fn exchange(session: &mut Session, answers: &BTreeMap<String, Answer>) -> io::Re
         left = left.map(|left| left - piece.len() as u64);
         complete = decode(&mut decoder, &piece)?;
     };
-    let (method, target) = (head.method.unwrap_or_default(), head.path.unwrap_or_default());
+    let method = head.method.unwrap_or_default();
+    let target = head.path.unwrap_or_default();
     let answer = select(
         answers,
         [method, session.name, target.split('?').next().unwrap_or_default()],
@@ -99,7 +102,8 @@ fn select(answers: &BTreeMap<String, Answer>, request: [&str; 3]) -> Answer {
 }
 
 fn response(answer: &Answer, method: &str, stays: bool) -> String {
-    let (status, body) = (answer.status.unwrap_or(200), answer.body.as_deref().unwrap_or("{}"));
+    let status = answer.status.unwrap_or(200);
+    let body = answer.body.as_deref().unwrap_or("{}");
     let body = if matches!(status, 204 | 205 | 304) { "" } else { body };
     let reason = if status < 300 { "OK" } else { "Planned" };
     let mut text = format!("HTTP/1.1 {status} {reason}\r\nContent-Length: {}\r\n", body.len());

@@ -65,7 +65,8 @@ pub fn serve() -> io::Result<()> {
     let file = Path::new(FOLDER).join(FILE);
     let settings: Settings = serde_json::from_slice(&std::fs::read(&file)?)?;
     std::fs::remove_file(file)?;
-    let (ports, taps) = (Ports::open()?, UnixListener::bind(SOCKET)?);
+    let ports = Ports::open()?;
+    let taps = UnixListener::bind(SOCKET)?;
     writeln!(io::stdout(), "{READY}")?;
     nix::unistd::daemon(false, false)?;
     let outbox = Arc::new(Mutex::new(Outbox::default()));

@@ -36,8 +36,10 @@ pub(super) struct Ports {
 
 impl Ports {
     pub fn open() -> io::Result<Ports> {
-        let (connections, queries) = (TcpListener::bind((ADDRESS, 0))?, UdpSocket::bind((ADDRESS, 0))?);
-        let (resolver, opening) = (dns::resolver(), || Rule::new(Direction::Opening));
+        let connections = TcpListener::bind((ADDRESS, 0))?;
+        let queries = UdpSocket::bind((ADDRESS, 0))?;
+        let resolver = dns::resolver();
+        let opening = || Rule::new(Direction::Opening);
         let of_queries = opening().bound_for(&resolver.ip().octets()).protocol(true, UDP);
         let of_queries = of_queries.destination_port(true, resolver.port());
         let of_connections = opening().bound_for(&NETWORK).protocol(true, TCP);
@@ -115,7 +117,8 @@ impl Server {
 
     fn talk(&self, name: &str, to: SocketAddrV4, socket: &TcpStream) -> io::Result<()> {
         socket.set_nodelay(true)?;
-        let (mut session, mut first) = (Session::new(name, to.into(), socket, &self.report), [0]);
+        let mut session = Session::new(name, to.into(), socket, &self.report);
+        let mut first = [0];
         let speaks_first = smtp::PORTS.contains(&to.port());
         if !speaks_first && socket.peek(&mut first)? == 1 && first == [TLS_HANDSHAKE] {
             session.encrypt(&self.acceptor(name)?)?;

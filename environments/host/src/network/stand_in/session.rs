@@ -45,7 +45,8 @@ impl<'a> Session<'a> {
 
     pub fn encrypt(&mut self, acceptor: &Acceptor) -> io::Result<()> {
         let stream: Box<dyn Stream + 'a> = Box::new(acceptor.accept(self.socket.try_clone()?)?);
-        (self.stream, self.is_encrypted) = (BufReader::new(stream), true);
+        self.stream = BufReader::new(stream);
+        self.is_encrypted = true;
         Ok(())
     }
 
@@ -56,7 +57,8 @@ impl<'a> Session<'a> {
 
     /// Reads to the end of a line, and at most `limit` bytes. A long line comes in pieces.
     pub fn read_line(&mut self, limit: Option<u64>) -> io::Result<Vec<u8>> {
-        let (mut line, limit) = (Vec::new(), limit.unwrap_or(MAX_PIECE).min(MAX_PIECE));
+        let mut line = Vec::new();
+        let limit = limit.unwrap_or(MAX_PIECE).min(MAX_PIECE);
         match (&mut self.stream).take(limit).read_until(b'\n', &mut line)? {
             0 => Err(ErrorKind::UnexpectedEof.into()),
             _ => Ok(line),
@@ -90,7 +92,8 @@ impl<'a> Session<'a> {
     fn time_since_data(&self) -> Nanos {
         // SAFETY: the structure consists of numbers.
         let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-        let (fd, mut size) = (self.socket.as_raw_fd(), size_of_val(&info) as libc::socklen_t);
+        let fd = self.socket.as_raw_fd();
+        let mut size = size_of_val(&info) as libc::socklen_t;
         // SAFETY: the kernel writes at most `size` bytes.
         unsafe { libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut size) };
         Nanos::millis(info.tcpi_last_data_recv.into())

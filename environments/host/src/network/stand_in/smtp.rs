@@ -14,7 +14,8 @@ const KEPT_RECIPIENTS: usize = 1000;
 const DONE: &str = "250 OK\r\n";
 
 pub(super) fn serve(session: &mut Session, acceptor: &dyn Fn() -> io::Result<Acceptor>) -> io::Result<()> {
-    let (name, mut recipients) = (session.name, Vec::<String>::new());
+    let name = session.name;
+    let mut recipients = Vec::<String>::new();
     session.send(&format!("220 {name} ESMTP\r\n"))?;
     loop {
         let line = String::from_utf8_lossy(&session.read_line(None)?).into_owned();
@@ -67,7 +68,8 @@ fn log_in(session: &mut Session, mechanism: &str, given: usize) -> io::Result<()
 
 fn receive(session: &mut Session, recipients: &[String]) -> io::Result<()> {
     session.send("354 Go ahead\r\n")?;
-    let (mut message, mut begins_line) = (Vec::<u8>::new(), true);
+    let mut message = Vec::<u8>::new();
+    let mut begins_line = true;
     loop {
         let piece = session.read_line(None)?;
         let text = match piece.strip_prefix(b".").filter(|_| begins_line) {

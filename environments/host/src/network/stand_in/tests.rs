@@ -14,7 +14,8 @@ fn talk(input: &str, serve: impl Fn(&mut Session) -> io::Result<()>) -> (String,
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     client.write_all(input.replace('\n', "\r\n").as_bytes()).unwrap();
     client.shutdown(Shutdown::Write).unwrap();
-    let ((socket, address), (sender, requests)) = (listener.accept().unwrap(), mpsc::channel());
+    let (socket, address) = listener.accept().unwrap();
+    let (sender, requests) = mpsc::channel();
     let report: Reporter = Arc::new(move |report| match report {
         Report::Served(served) => sender.send(served).is_err(),
         other => panic!("{other:?}"),
@@ -85,7 +86,8 @@ fn a_mail_counts_at_its_end_and_is_decoded() {
 
 #[test]
 fn the_relay_delivers_early_reports_and_names_its_own_end() {
-    let ((ours, theirs), (sender, reports)) = (UnixStream::pair().unwrap(), mpsc::channel());
+    let (ours, theirs) = UnixStream::pair().unwrap();
+    let (sender, reports) = mpsc::channel();
     let report: Reporter = Arc::new(move |report| sender.send(report).is_ok());
     std::thread::spawn(move || pass_on(&theirs, &report));
     let mut outbox = Outbox::default();

@@ -18,8 +18,11 @@ const MAX_BYTES: usize = 64 << 20;
 
 /// Captures in the background until a tap takes the packets. The process must have only one thread.
 pub fn keep() -> io::Result<()> {
-    let (mut capture, listener) = (Capture::open()?, UnixListener::bind(SOCKET)?);
-    let (readiness, mut packets, mut lost) = (capture.readiness()?, Vec::new(), 0);
+    let mut capture = Capture::open()?;
+    let listener = UnixListener::bind(SOCKET)?;
+    let readiness = capture.readiness()?;
+    let mut packets = Vec::new();
+    let mut lost = 0;
     listener.set_nonblocking(true)?;
     writeln!(io::stdout(), "{READY}")?;
     nix::unistd::daemon(false, false)?;

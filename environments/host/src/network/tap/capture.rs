@@ -79,7 +79,8 @@ impl Capture {
     /// Begins to capture in the network namespace of the calling thread.
     pub fn open() -> io::Result<Capture> {
         let all = Protocol::from(i32::from((libc::ETH_P_ALL as u16).to_be()));
-        let (last_empty, socket) = (Moment::now(), Socket::new(Domain::PACKET, Type::DGRAM, Some(all)));
+        let last_empty = Moment::now();
+        let socket = Socket::new(Domain::PACKET, Type::DGRAM, Some(all));
         let remedy = "the tap needs CAP_NET_RAW (in a container: --cap-add NET_RAW)";
         let socket = socket.map_err(|error| io::Error::other(format!("{error}: {remedy}")))?;
         socket.set_nonblocking(true)?;
@@ -98,7 +99,8 @@ impl Capture {
         set(&socket, libc::SOL_PACKET, libc::PACKET_COPY_THRESH, 1)?;
         // This also empties the buffer of the socket.
         set(&socket, libc::SOL_PACKET, libc::PACKET_RX_RING, request)?;
-        let (access, fd) = (libc::PROT_READ | libc::PROT_WRITE, socket.as_raw_fd());
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let fd = socket.as_raw_fd();
         // SAFETY: the kernel chooses the address, so the mapping replaces no memory.
         let ring = unsafe { libc::mmap(std::ptr::null_mut(), RING_BYTES, access, libc::MAP_SHARED, fd, 0) };
         if ring == libc::MAP_FAILED {
@@ -124,7 +126,8 @@ impl Capture {
         for _ in 0..SLOTS / BATCH {
             let start = Moment::now();
             let is_filled = |ahead: &usize| self.status(*ahead).load(Ordering::Acquire) & libc::TP_STATUS_USER != 0;
-            let (count, end) = ((0..BATCH).take_while(is_filled).count(), Moment::now());
+            let count = (0..BATCH).take_while(is_filled).count();
+            let end = Moment::now();
             for _ in 0..count {
                 match self.packet(end) {
                     Some(packet) => read(packet),
@@ -200,7 +203,8 @@ pub fn take_kernel_drop_count(socket: &impl AsRawFd) -> u64 {
     let mut len = size_of_val(&stats) as libc::socklen_t;
     // SAFETY: the pointer and the length describe the array.
     let result = unsafe {
-        let (level, name) = (libc::SOL_PACKET, libc::PACKET_STATISTICS);
+        let level = libc::SOL_PACKET;
+        let name = libc::PACKET_STATISTICS;
         libc::getsockopt(socket.as_raw_fd(), level, name, stats.as_mut_ptr().cast(), &mut len)
     };
     if result == 0 { u64::from(stats[1]) } else { 0 }

@@ -234,7 +234,8 @@ impl Conversation {
             let writes = self.open.get_mut(&id).into_iter().flat_map(|open| &mut open.writes);
             let writes = writes.map(|one| &mut one.write);
             for write in writes.filter(|write| interception.selector == RequestSelector::Write || write.job.is_some()) {
-                (write.fault, write.unacknowledged) = (Some(fault), interception.disturbance.is_of_answer());
+                write.fault = Some(fault);
+                write.unacknowledged = interception.disturbance.is_of_answer();
                 findings.add_caught(fault, write);
                 has_caught = true;
             }

@@ -258,7 +258,8 @@ impl Findings {
         let merges = !self.unmerged.spend() && write.job.is_none() && write.order.is_none() && is_quick;
         let mut earlier = self.merging.iter_mut();
         if merges && let Some((_, first)) = earlier.find(|it| it.0 == to && is_repeat(&it.1, &write)) {
-            (first.sent, first.ended) = (first.sent.min(write.sent), first.ended.max(write.ended));
+            first.sent = first.sent.min(write.sent);
+            first.ended = first.ended.max(write.ended);
             first.committed = first.committed.min(write.committed);
             first.repeats += 1;
         } else if !self.events.spend() {

@@ -67,7 +67,8 @@ impl Flow {
     }
 
     pub fn read(&mut self, packet: &Packet, segment: &Segment, listener: &mut Listener) {
-        let (now, has_data) = (packet.latest, !segment.payload.is_empty());
+        let now = packet.latest;
+        let has_data = !segment.payload.is_empty();
         if let State::Older(is_answered) = self.state
             && has_data
             && packet.is_outgoing
@@ -152,7 +153,8 @@ impl Streams {
         }
         // A server that has forgotten its first acceptance sends another one, with a new sequence number.
         if segment.is_first() && !packet.is_outgoing && self.received.as_ref().is_none_or(Reassembly::is_empty) {
-            (self.received, self.reset_at) = (Some(Reassembly::new(segment.start)), None);
+            self.received = Some(Reassembly::new(segment.start));
+            self.reset_at = None;
         }
         let (own, other, direction, time) = match (packet.is_outgoing, &mut self.received) {
             (true, received) => (&mut self.sent, received.as_ref(), Direction::ToServer, packet.earliest),

@@ -95,14 +95,12 @@ impl Tap {
         for socket in sockets::established()?.iter().filter(|socket| !socket.is_accepted) {
             reader.add_older(socket.local_port, socket.remote, monotonic_raw_now());
         }
-        let (readiness, state) = (
-            capture.readiness()?,
-            Arc::new(Mutex::new(State {
-                capture,
-                reader,
-                losing: None,
-            })),
-        );
+        let readiness = capture.readiness()?;
+        let state = Arc::new(Mutex::new(State {
+            capture,
+            reader,
+            losing: None,
+        }));
         let weak = Arc::downgrade(&state);
         spawn_named("tap", move || {
             if catch_unwind(AssertUnwindSafe(|| listen(&weak, &readiness, &*sink))).is_err() {
@@ -139,7 +137,8 @@ impl TapHandle {
     /// Reads an outgoing IP packet that has not left the host yet. It counts as sent now, and its departure as a
     /// retransmission. Returns whether the `wanted` fault has caught a request with it.
     pub(crate) fn offer(&self, bytes: &[u8], wanted: Option<(u32, &RequestInterception)>) -> bool {
-        let (now, mut state) = (monotonic_raw_now(), self.lock());
+        let now = monotonic_raw_now();
+        let mut state = self.lock();
         state.catch_up();
         let packet = Packet {
             bytes,
@@ -182,7 +181,8 @@ impl TapHandle {
 fn listen(state: &Weak<Mutex<State>>, readiness: &OwnedFd, sink: &dyn Fn(Finding)) {
     let mut next_expiry = Nanos::ZERO;
     while let Some(handle) = state.upgrade().map(TapHandle) {
-        let (now, mut state) = (monotonic_raw_now(), handle.lock());
+        let now = monotonic_raw_now();
+        let mut state = handle.lock();
         let is_empty = state.catch_up();
         if now >= next_expiry {
             state.reader.expire(now);

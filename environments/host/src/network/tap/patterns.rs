@@ -101,7 +101,8 @@ impl Patterns {
         } else if self.is_survey() {
             return Vec::new();
         }
-        let (whole, mut rows) = (self.matches(&request.line), 0);
+        let whole = self.matches(&request.line);
+        let mut rows = 0;
         let mut found = BTreeMap::<Match, Rows>::new();
         for (row, key) in request.keyed_rows() {
             let matches = self.matches(&row);

@@ -77,7 +77,9 @@ impl Reader {
     }
 
     fn open(&mut self, packet: &Packet, segment: &Segment) {
-        let (key, now, start) = ((segment.from.port(), segment.to), packet.latest, Some(segment.start));
+        let key = (segment.from.port(), segment.to);
+        let now = packet.latest;
+        let start = Some(segment.start);
         if !packet.is_outgoing {
             self.arrivals.push_front((segment.from, segment.start));
             self.arrivals.truncate(REMEMBERED_ARRIVALS);

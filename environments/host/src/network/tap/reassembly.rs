@@ -31,7 +31,8 @@ impl Reassembly {
 
     /// Adds a segment. `deliver` gets each byte of the stream once, and in order.
     pub fn push(&mut self, segment: &Segment, mut deliver: impl FnMut(&[u8])) {
-        let (offset, payload) = (self.offset(segment.start), segment.payload);
+        let offset = self.offset(segment.start);
+        let payload = segment.payload;
         if segment.is_last() {
             self.final_length = Some(offset + payload.len() as i64);
         }

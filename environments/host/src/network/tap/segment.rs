@@ -42,7 +42,8 @@ impl<'a> Segment<'a> {
             6 if ip[6] == TCP => (&ip[8..], packet.get(40..end(4, 40))?),
             _ => return None,
         };
-        let (header, (from, to)) = (tcp.first_chunk::<20>()?, addresses.split_at(addresses.len() / 2));
+        let header = tcp.first_chunk::<20>()?;
+        let (from, to) = addresses.split_at(addresses.len() / 2);
         let port = |at: usize| u16::from_be_bytes([header[at], header[at + 1]]);
         let number = |at: usize| u32::from_be_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
         let flags = header[13];
@@ -89,7 +90,8 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 
 /// Modulo 0xffff, the sum of 32-bit words equals that of 16-bit words.
 fn sum(bytes: &[u8]) -> u64 {
-    let ((words, rest), mut last) = (bytes.as_chunks::<4>(), [0; 4]);
+    let (words, rest) = bytes.as_chunks::<4>();
+    let mut last = [0; 4];
     last[..rest.len()].copy_from_slice(rest);
     let value = |word: &[u8; 4]| u64::from(u32::from_be_bytes(*word));
     words.iter().map(value).sum::<u64>() + value(&last)

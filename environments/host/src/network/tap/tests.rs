@@ -141,7 +141,8 @@ fn a_write_has_its_groups_and_the_widest_times() {
 
 #[test]
 fn each_job_of_a_request_counts_once() {
-    let (mut link, long) = (Link::connected(), "x".repeat(300));
+    let mut link = Link::connected();
+    let long = "x".repeat(300);
     link.ask(&format!("RPUSH q job-a job-a job-{long}1 job-{long}2"));
     let jobs = link.summary();
     assert!(
@@ -187,10 +188,8 @@ fn an_item_of_a_body_that_the_pattern_misses_is_undecided() {
 fn a_cut_line_is_a_loss_if_its_kind_has_jobs() {
     let long = |length| command(&format!("RPUSH q job-a {} job-b", "x".repeat(length)));
     assert_eq!(exchange(PATTERNS[0], &long(70_000), ":3\r\n"), ["a Ok", "b Ok"]);
-    let (why, long) = (
-        "a request is too long, or its rows are binary or in a file",
-        long(1 << 20),
-    );
+    let why = "a request is too long, or its rows are binary or in a file";
+    let long = long(1 << 20);
     assert_eq!(
         exchange(PATTERNS[0], &long, ":3\r\n"),
         [&format!("lost: {why}"), "a Ok"]
@@ -201,7 +200,8 @@ fn a_cut_line_is_a_loss_if_its_kind_has_jobs() {
 
 #[test]
 fn disorder_copies_and_damage_change_nothing() {
-    let (mut link, request) = (Link::connected(), command("RPUSH q job-a"));
+    let mut link = Link::connected();
+    let request = command("RPUSH q job-a");
     let [first, second] = [&request[..12], &request[12..]].map(|part| link.make(OUT, ACK, part));
     let answer = link.make(IN, ACK, ":1\r\n");
     let mut damaged = answer.clone();
@@ -266,7 +266,8 @@ fn a_connection_that_survives_a_reset_is_reported() {
 
 #[test]
 fn an_older_connection_is_read_from_its_next_request_if_its_protocol_allows_it() {
-    let (post, push) = ("POST /job-a HTTP/1.1\r\n\r\n", command("RPUSH q job-a"));
+    let post = "POST /job-a HTTP/1.1\r\n\r\n";
+    let push = command("RPUSH q job-a");
     for (request, expected) in [
         (post, "a Ok"),
         (push.as_str(), "lost: it was opened before the tap began"),
@@ -285,7 +286,8 @@ fn an_older_connection_is_read_from_its_next_request_if_its_protocol_allows_it()
 fn accepted_and_forwarded_connections_are_not_read() {
     let mut remote = Link::new();
     let all = [remote.connect(), remote.ask("RPUSH q job-a")].concat();
-    let (mut server, mut router) = (Link::new(), Link::new());
+    let mut server = Link::new();
+    let mut router = Link::new();
     for (way, bytes) in all {
         server.capture(&(!way, bytes.clone()));
         router.capture(&(IN, bytes.clone()));
@@ -328,7 +330,8 @@ fn a_flood_of_equal_writes_is_merged_and_one_of_jobs_is_counted() {
         (writes.len(), writes.iter().map(WriteEvent::count).sum()),
         (2002, 3001_u64)
     );
-    let (mut job, mut link) = (writes.remove(0), Link::new());
+    let mut job = writes.remove(0);
+    let mut link = Link::new();
     job.job = Some("a".into());
     for _ in 0..MAX_CREDIT + 5 {
         link.reader.listener.findings.add_write(([1; 4], 1).into(), job.clone());

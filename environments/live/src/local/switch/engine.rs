@@ -127,7 +127,9 @@ impl SwitchThread {
     }
 
     fn release(&mut self) {
-        let (now, ports, pcap) = (now(), &self.ports, &mut self.pcap);
+        let now = now();
+        let ports = &self.ports;
+        let pcap = &mut self.pcap;
         self.fabric
             .send_due_frames(now, &mut |dst, frame| deliver(now, ports, pcap, dst, frame));
         let due = pcap
@@ -144,7 +146,8 @@ impl SwitchThread {
             // The clock is read after the arrival of the frame, because an earlier time would shorten the frame's
             // delay.
             let now = now();
-            let (ports, pcap) = (&self.ports, &mut self.pcap);
+            let ports = &self.ports;
+            let pcap = &mut self.pcap;
             if let Some(sent) = pcap.first_mut() {
                 sent.write_frame(now, frame);
             }

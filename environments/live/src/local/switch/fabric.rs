@@ -175,7 +175,8 @@ impl Fabric {
         frame: &mut [u8],
         emit: &mut impl SendToPort,
     ) {
-        let (dst, wire) = (index % self.ports, &mut self.wires[index]);
+        let dst = index % self.ports;
+        let wire = &mut self.wires[index];
         let Some(copy) = copy.filter(|c| c.delivery_time <= now || wire.has_room(frame.len())) else {
             wire.counters.overflowed += 1;
             return;

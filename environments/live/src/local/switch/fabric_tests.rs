@@ -49,8 +49,10 @@ impl Net {
     }
 
     fn send(&mut self, src: usize, dst: usize, tag: u8) {
-        let (now, mut sent) = (self.now, frame(dst, tag));
-        let (out, frames) = (&mut self.out, &mut self.frames);
+        let now = self.now;
+        let mut sent = frame(dst, tag);
+        let out = &mut self.out;
+        let frames = &mut self.frames;
         let mut emit = |port: usize, f: &[u8]| {
             out.push((now, port + 1, *f.last().unwrap()));
             frames.push(f.to_vec());
@@ -63,7 +65,9 @@ impl Net {
     /// Advances the simulated time to `until`, and delivers each delayed frame at the correct time.
     fn run_until(&mut self, until: Nanos) {
         while let Some(at) = self.fabric.next_send_time().filter(|at| *at <= until) {
-            let (now, out, frames) = (at.max(self.now), &mut self.out, &mut self.frames);
+            let now = at.max(self.now);
+            let out = &mut self.out;
+            let frames = &mut self.frames;
             let mut emit = |port: usize, f: &[u8]| {
                 out.push((now, port + 1, *f.last().unwrap()));
                 frames.push(f.to_vec());
@@ -166,7 +170,9 @@ fn a_delay_holds_frames_back_in_order() {
     net.send(2, 1, 9);
     assert_eq!(net.counters(1, 2).queued, 4);
     net.run_until(Nanos::secs(1));
-    let (ten, fifty, sixty) = (Nanos::millis(10), Nanos::millis(50), Nanos::millis(60));
+    let ten = Nanos::millis(10);
+    let fifty = Nanos::millis(50);
+    let sixty = Nanos::millis(60);
     assert_eq!(
         net.out,
         [(ten, 1, 9), (fifty, 2, 0), (fifty, 2, 1), (fifty, 2, 2), (sixty, 2, 3)]
@@ -187,7 +193,8 @@ fn after_a_healing_nothing_is_late_any_more() {
     net.run_until(net.now);
     net.send(1, 2, 4);
     net.run_until(Nanos::secs(9));
-    let (ten, five) = (Nanos::millis(10), Nanos::secs(5));
+    let ten = Nanos::millis(10);
+    let five = Nanos::secs(5);
     assert_eq!(net.out, [(ten, 2, 1), (ten, 2, 2), (ten, 2, 4), (five, 3, 3)]);
 }
 

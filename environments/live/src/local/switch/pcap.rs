@@ -58,7 +58,8 @@ impl<W: Write> Pcap<W> {
         }
         let at = self.epoch.saturating_add(now.0);
         // The file format stores seconds in 32 bits, which overflow in the year 2106.
-        let (secs, nanos) = ((at / 1_000_000_000) as u32, (at % 1_000_000_000) as u32);
+        let secs = (at / 1_000_000_000) as u32;
+        let nanos = (at % 1_000_000_000) as u32;
         let len = frame.len() as u32;
         let kept = &frame[..frame.len().min(65_535)];
         for word in [secs, nanos, kept.len() as u32, len] {

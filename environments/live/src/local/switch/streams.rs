@@ -54,7 +54,8 @@ struct Content {
 
 /// A connection is identified by its endpoints and its initial sequence number.
 fn reassemble<'a>(frames: impl Iterator<Item = (Nanos, &'a [u8])>) -> BTreeMap<(Endpoints, u32), Content> {
-    let (mut starts, mut streams) = (BTreeMap::new(), BTreeMap::new());
+    let mut starts = BTreeMap::new();
+    let mut streams = BTreeMap::new();
     for (time, segment) in frames.filter_map(|(time, frame)| Some((time, Segment::parse(frame.get(HEADER_BYTES..)?)?)))
     {
         let endpoints = (segment.from, segment.to);
@@ -87,8 +88,12 @@ mod tests {
         let mut pcap = Pcap::new(&mut file, 0).unwrap();
         for (time, offset, payload) in [(0, -1, "")].iter().chain(segments) {
             let mut frame = [0; 54];
-            (frame[12], frame[14], frame[17], frame[23]) = (8, 0x45, 40 + payload.len() as u8, 6);
-            (frame[46], frame[47]) = (0x50, if *offset < 0 { SYN } else { 0 });
+            frame[12] = 8;
+            frame[14] = 0x45;
+            frame[17] = 40 + payload.len() as u8;
+            frame[23] = 6;
+            frame[46] = 0x50;
+            frame[47] = if *offset < 0 { SYN } else { 0 };
             frame[38..42].copy_from_slice(&(offset - 2).to_be_bytes());
             pcap.write_frame(Nanos(*time), &[&frame, payload.as_bytes()].concat());
         }

@@ -74,7 +74,8 @@ impl Grants {
                 }
             }
             Some(open) if is_same(open) || lock.change == LockChange::Renewed => {
-                (open.ttl, open.is_permanent) = (open.ttl.max(lock.ttl), lock.permanent);
+                open.ttl = open.ttl.max(lock.ttl);
+                open.is_permanent = lock.permanent;
             }
             _ if lock.change.is_end() || lock.change == LockChange::Renewed => {}
             open => {

@@ -87,11 +87,13 @@ pub(super) fn corrected(signal: &Signal, view: View) -> Result<Signal, String> {
 
 /// A program that works on after an error has not stepped down there. One that stops at a lost connection has.
 fn with_true_step_downs(timeline: &Timeline) -> Signal {
-    let (mut signal, observe) = (timeline.signal.clone(), &timeline.signal.observe);
+    let mut signal = timeline.signal.clone();
+    let observe = &timeline.signal.observe;
     let (Some(elected), Some(work)) = (&observe.elected, &observe.work) else {
         return signal;
     };
-    let (elections, work) = (timeline.matches(elected), timeline.matches(work));
+    let elections = timeline.matches(elected);
+    let work = timeline.matches(work);
     let works_on = |&(since, host): &(Nanos, Name)| {
         let next = elections.iter().find(|(time, own)| *own == host && *time > since);
         let period = since + TOLERANCE..next.map_or(Nanos::MAX, |(time, _)| *time - TOLERANCE);
@@ -153,7 +155,8 @@ fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
     }
     signal.field = Some((probe.url(Fact::Role), Selector::default(), probe::LEADER.into()));
     signal.observe.key.clone_from(&probe.key);
-    (signal.ports, signal.library) = (ports, Some(probe.name.clone()));
+    signal.ports = ports;
+    signal.library = Some(probe.name.clone());
     (signal.client.is_some() || signal.observe.is_sampled()).then_some(signal)
 }
 
@@ -250,7 +253,8 @@ fn with_curator_policy(signal: &Signal, view: View) -> Result<Signal, String> {
     let work = signal.observe.work.as_ref();
     let work = work.ok_or("without a line of its work, it is unknown whether Curator leads while it is suspended")?;
     let timeline = Timeline::new(signal, view);
-    let (work, suspensions) = (timeline.matches(work), timeline.matches(CURATOR_SUSPENSION));
+    let work = timeline.matches(work);
+    let suspensions = timeline.matches(CURATOR_SUSPENSION);
     let works_on = |&(since, host): &(Nanos, Name)| {
         let reign = (timeline.reigns.iter()).find(|it| it.host == host && (it.start..it.end).contains(&since));
         let is_inside = |time| reign.is_some_and(|it| (since + TOLERANCE..it.end).contains(time));

@@ -35,7 +35,9 @@ pub struct Told {
 
 /// Returns the pattern of a hint. With `captures`, its `N` or else its first number is the group `key`.
 pub(super) fn pattern(hint: &str, captures: bool) -> String {
-    let (hint, mut pattern, mut end) = (hint.trim(), "(?i)".to_string(), 0);
+    let hint = hint.trim();
+    let mut pattern = "(?i)".to_string();
+    let mut end = 0;
     let key = PLACEHOLDER.find_iter(hint).min_by_key(|it| it.as_str() != "N");
     for value in PLACEHOLDER.find_iter(hint) {
         let form = if value.as_str() == "N" { r"[\w.:@-]+" } else { r"\d+" };

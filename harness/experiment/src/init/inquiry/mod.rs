@@ -88,7 +88,8 @@ impl Inquiry {
 
     /// Evaluates the events so far, and returns what the run must do now.
     pub fn advance(&mut self) -> Vec<Step> {
-        let (mut steps, now) = (self.next_steps(), self.recording.now);
+        let mut steps = self.next_steps();
+        let now = self.recording.now;
         if let Some((trial, asking)) = self
             .trial
             .as_ref()
@@ -108,7 +109,8 @@ impl Inquiry {
     }
 
     fn next_steps(&mut self) -> Vec<Step> {
-        let (recording, mut steps) = (&self.recording, Vec::new());
+        let recording = &self.recording;
+        let mut steps = Vec::new();
         let mut started = recording
             .hosts()
             .filter(|host| self.members.iter().any(|it| it.host == *host))

@@ -138,7 +138,8 @@ impl<'a> Timeline<'a> {
     }
 
     fn flaw_in(&self, episode: &Episode) -> Option<String> {
-        let (Episode { leader, kind, .. }, successor) = (episode, self.successor(episode));
+        let Episode { leader, kind, .. } = episode;
+        let successor = self.successor(episode);
         let fault = format!("the fault {} of {}", kind.name(), episode.target);
         let must_move = matches!(kind, FaultKind::Kill | FaultKind::Terminate) && episode.target == *leader;
         let is_left_open = successor.is_some_and(|it| it.end > episode.end) && self.step_down(episode) > episode.end;

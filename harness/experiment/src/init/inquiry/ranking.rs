@@ -108,7 +108,8 @@ pub(super) fn activities(service_recording: ServiceRecording<'_>) -> Vec<Activit
     }
     let attempts = BTreeSet::from_iter(all.iter().filter(|it| is_attempt(it, &all)).map(|it| it.id));
     all.sort_by_cached_key(|it| {
-        let (track, example) = (it.track, it.track.example());
+        let track = it.track;
+        let example = it.track.example();
         let tier = match it.behaviour {
             _ if it.is_error => Behaviour::Passing,
             own if it.is_locking => own.max(Behaviour::Once),

@@ -62,14 +62,13 @@ pub(super) struct Episode {
 
 impl Episode {
     pub fn new(kind: FaultKind, leader: Name, target: Name, start: Nanos) -> Episode {
-        let (healed, end) = (Nanos::MAX, Nanos::MAX);
         Episode {
             kind,
             leader,
             target,
             start,
-            healed,
-            end,
+            healed: Nanos::MAX,
+            end: Nanos::MAX,
         }
     }
 }
@@ -80,7 +79,8 @@ impl Recording {
         self.now = now;
         for name in event.killed_or_exited_hosts() {
             let host = self.hosts.entry(*name).or_default();
-            (host.is_running, host.is_ready) = (false, false);
+            host.is_running = false;
+            host.is_ready = false;
             self.entries.push((now, *name, None));
         }
         match &event.body {
@@ -99,12 +99,14 @@ impl Recording {
         match &event.body {
             Body::Started { host, .. } => {
                 let host = self.hosts.entry(*host).or_default();
-                (host.is_running, host.changed) = (true, now);
+                host.is_running = true;
+                host.changed = now;
                 host.shapes.clear();
             }
             Body::Ready { host } => {
                 let host = self.hosts.entry(*host).or_default();
-                (host.is_ready, host.changed) = (true, now);
+                host.is_ready = true;
+                host.changed = now;
             }
             Body::Fault(_) => _ = self.first_fault.get_or_insert(now),
             Body::Heal(step) if event.kind == Kind::Ok && step.ends_fault() => self.healed = now,

@@ -12,7 +12,10 @@ use std::path::Path;
 
 /// Returns the finding of the first service, and the history.
 fn replay(evidence: &str) -> (Finding, Vec<Event>) {
-    let (mut recording, mut setting, mut inquiry, mut events) = (Recording::default(), None, None, Vec::new());
+    let mut recording = Recording::default();
+    let mut setting = None;
+    let mut inquiry = None;
+    let mut events = Vec::new();
     for line in evidence.lines() {
         match serde_json::from_str::<Note<Setting>>(line) {
             Ok(Note::Setting(mut found)) => {
@@ -21,7 +24,8 @@ fn replay(evidence: &str) -> (Finding, Vec<Event>) {
                 setting = Some(found);
             }
             Ok(Note::Step(service, step)) => {
-                let (setting, now) = (setting.as_ref().unwrap(), recording.now);
+                let setting = setting.as_ref().unwrap();
+                let now = recording.now;
                 let (trial, asking) =
                     inquiry.get_or_insert_with(|| (Trial::new(service, now), Asking::new(setting, now)));
                 if let Some(finding) = asking.replay(&step, trial, &recording, setting) {
@@ -90,7 +94,8 @@ fn each_recording_gives_its_plan() {
             .find(|text| !holds(text))
             .map(|text| format!("{name} needs {text}:\n{found}\n"))
     };
-    let (all, check) = (Vec::from_iter(&expected), &check);
+    let all = Vec::from_iter(&expected);
+    let check = &check;
     let wrong: String = std::thread::scope(|scope| {
         let parts = Vec::from_iter(
             all.chunks(16)

@@ -67,9 +67,10 @@ impl TickSurvey {
             }
             Body::Surveyed { host, observation } => {
                 if let (Observation::Line(text), Some(delay)) = (&**observation, delay) {
-                    let (host, text, tick) = (*host, text.clone(), self.ticks.len() - 1);
+                    let text = text.clone();
+                    let tick = self.ticks.len() - 1;
                     self.lines.push(Line {
-                        host,
+                        host: *host,
                         text,
                         tick,
                         delay,
@@ -98,7 +99,8 @@ impl TickSurvey {
 
     /// Returns a pattern with its lines for each statement that follows each tick, in the order of the log.
     fn statements(&self) -> Vec<(String, Vec<&Line>)> {
-        let (mut seen, key) = (BTreeSet::new(), if self.is_frequent { KEY } else { "" });
+        let mut seen = BTreeSet::new();
+        let key = if self.is_frequent { KEY } else { "" };
         let first = self
             .lines
             .iter()
@@ -120,7 +122,8 @@ impl TickSurvey {
             .job
             .clone()
             .or(hint.map(|hint| hints::pattern(hint, self.is_frequent)));
-        let (statements, says) = (self.statements(), |lines: &[&Line]| message(&lines[0].text));
+        let statements = self.statements();
+        let says = |lines: &[&Line]| message(&lines[0].text);
         let mut starts = match &named {
             Some(pattern) => Vec::from_iter(self.runs(pattern).map(|lines| (pattern.clone(), lines))),
             None => statements.clone(),
@@ -171,7 +174,8 @@ impl TickSurvey {
             let replicas = members
                 .iter()
                 .filter(|it| (&it.image, &it.start) == (&worker.image, &worker.start));
-            (finding.hosts, finding.service) = (replicas.map(|it| it.host).collect(), worker.name.clone());
+            finding.hosts = replicas.map(|it| it.host).collect();
+            finding.service = worker.name.clone();
         }
         let stated = self.lease.or(self.job_lock);
         if stated.is_none() {

@@ -64,7 +64,8 @@ fn count_hosts(hosts: impl Iterator<Item = Name>) -> usize {
 
 impl<'a> Statements<'a> {
     pub fn new(view: View<'a>) -> Statements<'a> {
-        let (mut numbers, mut all) = (BTreeMap::new(), Vec::new());
+        let mut numbers = BTreeMap::new();
+        let mut all = Vec::new();
         for (time, host, example) in view.lines() {
             let number = *numbers
                 .entry(splitbrain_systems::definitions::signal::line_shape(example))
@@ -236,14 +237,16 @@ impl<'a> Statements<'a> {
 
     /// Returns the signal of all locks, if a word in both lines of `signal` names one of several locks.
     fn turns_of_keys(&self, signal: &Signal) -> Option<Signal> {
-        let (elected, deposed) = (signal.observe.elected.as_ref()?, signal.observe.deposed.as_ref()?);
+        let elected = signal.observe.elected.as_ref()?;
+        let deposed = signal.observe.deposed.as_ref()?;
         let words = elected.rsplit(|c: char| !c.is_alphanumeric());
         words
             .filter(|word| word.len() > 1 && deposed.contains(word))
             .find_map(|word| {
                 let with_key = |pattern: &str| Some(pattern.replacen(word, &format!("(?P<key>{WORD})"), 1));
                 let mut keyed = signal.clone();
-                (keyed.observe.elected, keyed.observe.deposed) = (with_key(elected), with_key(deposed));
+                keyed.observe.elected = with_key(elected);
+                keyed.observe.deposed = with_key(deposed);
                 let keys = BTreeSet::from_iter(keyed.reigns(self.view).into_iter().map(|reign| reign.key));
                 (keys.len() > 1 && self.fits(&keyed, STRICT)).then_some(keyed)
             })
@@ -272,7 +275,8 @@ impl<'a> Statements<'a> {
     /// Returns `signal` with the line that ends most reigns of its keys, or else with a line that ends all of them.
     pub fn with_lost_keys(&self, signal: &Signal) -> Option<Signal> {
         let ends = |signal: &Signal| Vec::from_iter(signal.reigns(self.view).iter().map(|reign| reign.end));
-        let (losses, before) = (self.stated(|it| it.step_down()), ends(signal));
+        let losses = self.stated(|it| it.step_down());
+        let before = ends(signal);
         let has_key = signal
             .observe
             .deposed
@@ -317,10 +321,8 @@ fn key_patterns(line: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<String> {
         let start = before.find(|start| is_constant(*start, token.start()))?;
         let after = tokens[n + 1..].iter().take(CONTEXT).map(|it| it.end());
         let end = after.rev().find(|end| is_constant(token.end(), *end));
-        let (left, right) = (
-            &line[start..token.start()],
-            &line[token.end()..end.unwrap_or(token.end())],
-        );
+        let left = &line[start..token.start()];
+        let right = &line[token.end()..end.unwrap_or(token.end())];
         let is_epoch = words::names_epoch(tokens[n - 1].as_str());
         let is_key = accepts(token.as_str()) && !is_epoch && !words::is_no_key(token.as_str());
         is_key.then(|| format!("{}(?P<key>{WORD}){}", escape(left), escape(right)))

@@ -84,13 +84,12 @@ impl Replay {
         if let Some(reign) = self.open_reigns(host).find(|it| it.key == key) {
             return reign.is_repeated = true;
         }
-        let (key, is_repeated) = (key.to_string(), false);
         self.0.push(Reign {
             host,
-            key,
+            key: key.to_string(),
             start,
             end: Nanos::MAX,
-            is_repeated,
+            is_repeated: false,
         });
     }
 
@@ -132,8 +131,11 @@ impl Signal {
     }
 
     pub(super) fn of_lines(elected: String, deposed: Option<String>, rank: Rank) -> Signal {
-        let mut observe = Observe::default();
-        (observe.elected, observe.deposed) = (Some(elected), deposed);
+        let mut observe = Observe {
+            elected: Some(elected),
+            deposed,
+            ..Observe::default()
+        };
         Signal::new(observe, rank)
     }
 

@@ -28,7 +28,8 @@ pub(super) struct StepDown {
 /// Returns the best line that the old leader has logged since the fault, and never while it led. `elected` is the
 /// pattern of its election.
 pub(super) fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
-    let ((start, leader), elected) = (survey.fault?, Regex::new(elected).ok()?);
+    let (start, leader) = survey.fault?;
+    let elected = Regex::new(elected).ok()?;
     let before = survey.lines(leader, Nanos::ZERO..start).map(|(_, line)| line);
     let while_leading = Vec::from_iter(before.skip_while(|line| !elected.is_match(line)));
     let is_new = |phrase: &Phrase| !while_leading.iter().any(|line| phrase.matches(line));
@@ -44,10 +45,8 @@ pub(super) fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
         };
         Some(StepDown { pattern, time, rank })
     };
-    let (found, mut shapes) = (
-        survey.lines(leader, start..survey.exited.unwrap_or(Nanos::MAX)),
-        BTreeSet::new(),
-    );
+    let found = survey.lines(leader, start..survey.exited.unwrap_or(Nanos::MAX));
+    let mut shapes = BTreeSet::new();
     let found = found.filter(|(_, line)| !TRACEBACK.is_match(line) && shapes.insert(line_shape(line)));
     let found = Vec::from_iter(found);
     let stated = found.iter().copied().filter_map(read);
@@ -59,8 +58,12 @@ pub(super) fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
                 let (_, phrase) = choices.find(|(rank, phrase)| {
                     *rank > Rank::Unrelated && is_new(phrase) && announces_successor(survey, &elected, phrase)
                 })?;
-                let (pattern, rank) = (phrase.pattern(), Rank::Related);
-                Some(StepDown { pattern, time, rank })
+                let pattern = phrase.pattern();
+                Some(StepDown {
+                    pattern,
+                    time,
+                    rank: Rank::Related,
+                })
             })
         })
 }

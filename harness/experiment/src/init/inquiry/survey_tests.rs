@@ -30,8 +30,11 @@ fn field(pointer: &str, value: &str) -> Observation {
         pointer: Some(pointer.into()),
         ..Selector::default()
     };
-    let (url, value) = ("http://{ip}:80/".to_string(), value.to_string());
-    Observation::Field { url, place, value }
+    Observation::Field {
+        url: "http://{ip}:80/".to_string(),
+        place,
+        value: value.to_string(),
+    }
 }
 
 fn table(text: &str) -> Observe {

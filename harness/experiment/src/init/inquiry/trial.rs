@@ -158,7 +158,8 @@ impl Trial {
 
     /// Returns `true` if the replicas have shown no signal, and none is to be expected.
     pub fn is_hopeless(&self, view: View, setting: &Setting) -> bool {
-        let (quiet, waited) = (view.quiet_time(), view.now() - self.since);
+        let quiet = view.quiet_time();
+        let waited = view.now() - self.since;
         // A known server has an election, and may need minutes for its start. A silent scheduler awaits its first tick.
         let limit = if self.service.kind != Kind::Application || view.lines().next().is_none() {
             setting.patience * 2
@@ -192,14 +193,16 @@ impl Trial {
             Stage::Recovering(task) => self.recover(task, view, setting),
         };
         if let Some(next) = next {
-            (self.stage, self.since) = (next, view.now());
+            self.stage = next;
+            self.since = view.now();
         }
         let is_finished = matches!(self.stage, Stage::Settling) && self.tasks.is_empty();
         is_finished.then(|| self.conclude(view, setting))
     }
 
     fn is_settled(&self, signal: &Signal, view: View, patience: Nanos) -> bool {
-        let (timeline, waited) = (Timeline::new(signal, view), view.now() - self.since);
+        let timeline = Timeline::new(signal, view);
+        let waited = view.now() - self.since;
         let answer = signal.field.as_ref().is_none_or(|(page, ..)| view.all_answer_at(page));
         let are_up = answer && view.hosts.iter().all(|host| view.recording.is_ready(*host));
         // A database still catches up when it answers, and its manager may look at it only every 5 s.
@@ -212,12 +215,14 @@ impl Trial {
     }
 
     fn look(&mut self, view: View, setting: &Setting) -> Option<Stage> {
-        let (quiet, waited) = (view.quiet_time(), view.now() - self.since);
+        let quiet = view.quiet_time();
+        let waited = view.now() - self.since;
         if quiet < QUIET && waited < LATE {
             return None;
         }
         self.guess(view, setting);
-        let (is_server, is_empty) = (self.service.kind != Kind::Application, self.is_hopeless(view, setting));
+        let is_server = self.service.kind != Kind::Application;
+        let is_empty = self.is_hopeless(view, setting);
         let is_over = is_empty || waited > setting.patience * if is_server || quiet < LATE { 4 } else { 2 };
         let is_crowded = |it: &Signal| Timeline::new(it, view).is_crowded();
         let is_over = is_over || (self.is_told && waited > LATE && self.signals.iter().any(is_crowded));
@@ -315,7 +320,8 @@ impl Trial {
     }
 
     fn begin_task(&mut self, view: View, setting: &Setting, steps: &mut Vec<Step>) -> Option<Stage> {
-        let (task, now) = (*self.tasks.front()?, view.now());
+        let task = *self.tasks.front()?;
+        let now = view.now();
         let (kind, leader) = match task {
             Task::Restart(host) => (Terminate, host),
             Task::BeginProof => return self.begin_proof(view, setting, steps),
@@ -337,7 +343,8 @@ impl Trial {
 
     /// Returns the host that the best signal shows. A lock that is released must have been taken just now.
     fn await_leader(&mut self, view: View, setting: &Setting) -> Option<Name> {
-        let (best, waited) = (self.signals.first()?, view.now() - self.since);
+        let best = self.signals.first()?;
+        let waited = view.now() - self.since;
         let is_fault_free_over = self.proof_start.is_none_or(|start| view.now() > start + FAULT_FREE);
         let timeline = Timeline::new(best, view);
         let is_fresh = |start: Nanos| !best.is_released || view.now() < start + Nanos::millis(350) || waited > LATE;
@@ -387,7 +394,8 @@ impl Trial {
 
     /// Ends the fault when another host leads, or when none is to be expected.
     fn wait(&mut self, task: Task, view: View, setting: &Setting, steps: &mut Vec<Step>) -> Option<Stage> {
-        let (episode, waited) = (self.episodes.last()?, view.now() - self.since);
+        let episode = self.episodes.last()?;
+        let waited = view.now() - self.since;
         let moved = |signal: &Signal| Some(Timeline::new(signal, view).successor(episode)?.start);
         let has_moved = |signal: &Signal, time: Nanos| moved(signal).is_some_and(|start| view.now() > start + time);
         let is_down = !view.recording.is_ready(episode.target);
@@ -427,7 +435,8 @@ impl Trial {
             return None;
         }
         let waited = view.now() - view.recording.healed;
-        let (best, is_last) = (self.best_after(episode, view), self.is_last());
+        let best = self.best_after(episode, view);
+        let is_last = self.is_last();
         let is_crowded = best.as_ref().is_some_and(|best| Timeline::new(best, view).is_crowded());
         let is_over = match &best {
             None => view.recording.is_ready(episode.target) && view.quiet_time() > QUIET || waited > setting.patience,
@@ -477,11 +486,9 @@ impl Trial {
     /// Draws the conclusions from the last episode.
     fn evaluate(&mut self, task: Task, view: View, setting: &Setting) -> Option<Stage> {
         let mut episode = self.episodes.last()?.clone();
-        let (is_learning, is_last, best) = (
-            self.proof_start.is_none(),
-            self.is_last(),
-            self.best_after(&episode, view),
-        );
+        let is_learning = self.proof_start.is_none();
+        let is_last = self.is_last();
+        let best = self.best_after(&episode, view);
         let is_known_kill = task == Task::Fault(Kill) && best.as_ref().is_some_and(|best| best.rank == Rank::Known);
         let best = best.as_ref().map(|best| Timeline::new(best, view));
         let moved = best.as_ref().is_some_and(|best| best.successor(&episode).is_some());
@@ -556,7 +563,8 @@ impl Trial {
             (_, Some(ttl)) if ttl > episode.healed - episode.start => format!("The lock lasts for {ttl}"),
             _ => "Nobody took the lock".into(),
         };
-        let (seconds, host) = ((episode.healed - episode.start).as_secs_f64(), episode.leader);
+        let seconds = (episode.healed - episode.start).as_secs_f64();
+        let host = episode.leader;
         let what = format!("No replica took over within {seconds:.0} s after the {fault} of {host}. {why}");
         self.bug = Some(Bug { what, arguments });
         if !setting.are_servers {

@@ -93,7 +93,8 @@ impl Model {
                 .replace("{id}", &format!("7f{:x}", self.tick * 7919 % 65521))
         );
         if !text.is_empty() {
-            let (host, observation) = (name(host), Box::new(Observation::Line(line)));
+            let host = name(host);
+            let observation = Box::new(Observation::Line(line));
             self.send(Body::Surveyed { host, observation });
         }
     }
@@ -349,7 +350,9 @@ fn a_key_can_be_a_field_beside_the_message() {
 
 #[test]
 fn a_tick_can_be_a_part_of_a_word() {
-    let (won, lost, work) = ("", "", "ran report:{}");
+    let won = "";
+    let lost = "";
+    let work = "ran report:{}";
     assert_eq!(
         keys(Program {
             won,
@@ -364,7 +367,10 @@ fn a_tick_can_be_a_part_of_a_word() {
 
 #[test]
 fn the_first_runs_of_a_slow_job_are_no_work_of_a_leader() {
-    let (won, lost, work, period) = ("", "", "ran tick {}", 40);
+    let won = "";
+    let lost = "";
+    let work = "ran tick {}";
+    let period = 40;
     assert_eq!(
         keys(Program {
             won,
@@ -380,8 +386,12 @@ fn the_first_runs_of_a_slow_job_are_no_work_of_a_leader() {
 
 #[test]
 fn ids_are_the_keys_of_workers_that_take_turns_but_not_of_a_leader() {
-    let (won, lost, line) = ("", "", "running job {id}");
-    let silent = Program { won, lost, ..PLAIN };
+    let line = "running job {id}";
+    let silent = Program {
+        won: "",
+        lost: "",
+        ..PLAIN
+    };
     let ([.., job], _) = keys(Program {
         released: line,
         ..silent
@@ -420,7 +430,8 @@ fn the_successor_steps_down_for_a_leader_with_a_higher_priority() {
 
 #[test]
 fn a_proxy_shows_the_identity_of_a_member_or_has_a_telling_name() {
-    let (probes, mut recording) = (probe::with_built_in(None).unwrap(), Recording::default());
+    let probes = probe::with_built_in(None).unwrap();
+    let mut recording = Recording::default();
     let postgres = probes.iter().find(|probe| probe.name == "PostgreSQL").unwrap();
     let members = [
         ("db-1", "pg", "A"),
@@ -438,16 +449,20 @@ fn a_proxy_shows_the_identity_of_a_member_or_has_a_telling_name() {
             (Fact::Identity, identity),
         ];
         for (fact, value) in facts.into_iter().take(if identity.is_empty() { 1 } else { 3 }) {
-            let (url, place, value) = (postgres.url(fact), Default::default(), value.into());
-            let observation = Box::new(Observation::Field { url, place, value });
+            let url = postgres.url(fact);
+            let place = Default::default();
+            let observation = Box::new(Observation::Field {
+                url,
+                place,
+                value: value.into(),
+            });
             recording.apply_event(&event(0, Body::Surveyed { host, observation }));
         }
-        let (name, image, start) = (name.into(), image.into(), String::new());
         Member {
             host,
-            name,
-            image,
-            start,
+            name: name.into(),
+            image: image.into(),
+            start: String::new(),
         }
     });
     let [service] = &services(&members, &recording, &probes)[..] else {

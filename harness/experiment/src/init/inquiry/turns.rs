@@ -32,7 +32,8 @@ pub(super) fn lacks_release(signal: &Signal, view: View) -> bool {
 pub(super) fn unrenewed_grants(signal: &Signal, view: View) -> Option<usize> {
     let is_plain = signal.rank < Rank::Stated && !signal.is_released && !signal.has_keys();
     let lock = signal.lock.as_ref().filter(|_| is_plain)?;
-    let (grants, ttl) = (fault_free_grants(lock, view), lock.ttl?);
+    let grants = fault_free_grants(lock, view);
+    let ttl = lock.ttl?;
     let is_renewed = |it: &&Grant| it.end.min(view.now()) > it.start.1 + ttl + TOLERANCE;
     (!grants.iter().any(is_renewed)).then_some(grants.len())
 }
@@ -40,7 +41,8 @@ pub(super) fn unrenewed_grants(signal: &Signal, view: View) -> Option<usize> {
 /// Returns `plain` with the line that ends each job, if its lock is taken for each job.
 pub(super) fn with_release(plain: &Signal, view: View, statements: &Statements) -> Option<Signal> {
     let grants = fault_free_grants(&lock_of(plain, view)?, view);
-    let (first, last) = (grants.first()?, grants.last()?);
+    let first = grants.first()?;
+    let last = grants.last()?;
     let mut starts = Timeline::new(plain, view).matches(plain.observe.elected.as_ref()?);
     starts.retain(|(time, _)| *time < view.fault_free_until());
     if last.start.1 < first.start.1 + MIN_SPAN || starts.len() != grants.len() {

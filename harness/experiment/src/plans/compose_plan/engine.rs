@@ -78,7 +78,8 @@ fn written_replicas(settings: &mut Compose) -> anyhow::Result<(String, Vec<Repli
         "the environment compose needs containers: give a compose file as the plan, or use --attach"
     );
     settings.file = std::path::absolute(&settings.file)?.display().to_string();
-    let (project, mut replicas) = (Project::of(settings)?, Vec::new());
+    let project = Project::of(settings)?;
+    let mut replicas = Vec::new();
     for (service, count) in project.hosts(settings)? {
         replicas.extend((1..=count).map(|number| Replica {
             service: service.to_string(),

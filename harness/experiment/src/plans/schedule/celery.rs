@@ -33,7 +33,8 @@ pub(super) fn fields(arguments: &str) -> Result<Vec<String>, String> {
 
 /// Splits at the commas outside of strings and lists.
 fn split(arguments: &str) -> impl Iterator<Item = &str> {
-    let (mut depth, mut is_quoted) = (0, false);
+    let mut depth = 0;
+    let mut is_quoted = false;
     arguments.split(move |letter| {
         match letter {
             '\'' | '"' => is_quoted = !is_quoted,

@@ -110,7 +110,8 @@ impl Reading {
 
     /// Names its weekdays, or else says how day and weekday combine.
     fn describe(&self, dialect: Dialect) -> String {
-        let (pattern, days) = (&self.cron.pattern, self.sample());
+        let pattern = &self.cron.pattern;
+        let days = self.sample();
         if !pattern.is_dom_wildcard() && !pattern.is_dow_wildcard() {
             return match dialect {
                 Dialect::Cron => "the day or the weekday must match".into(),

@@ -209,7 +209,8 @@ pub(crate) fn ambiguity(deploy: &Deploy) -> Option<String> {
 
 /// Returns an error with a remedy if a run cannot follow the schedule of the plan.
 pub(crate) fn check(plan: &Plan) -> Result<(), String> {
-    let (deploy, signal) = (&plan.deploy, plan.deploy.judged_signal());
+    let deploy = &plan.deploy;
+    let signal = plan.deploy.judged_signal();
     let lacks_key = signal
         .and_then(|it| it.job.as_deref())
         .is_some_and(|job| !has_key_group(job));
@@ -243,10 +244,9 @@ mod tests {
     use super::*;
 
     fn ticks(schedule: &str, zone: &str, time_change: Option<TimeChange>) -> Result<Vec<Tick>, String> {
-        let (schedule, time_zone) = (Some(schedule.into()), Some(zone.into()));
         let deploy = Deploy {
-            schedule,
-            time_zone,
+            schedule: Some(schedule.into()),
+            time_zone: Some(zone.into()),
             time_change,
             ..Deploy::default()
         };

@@ -362,7 +362,8 @@ impl<'a> Accelerator<'a> {
 
     /// Ends the doubt about the violations that a repetition has shown. At real speed, it must be for the same cause.
     pub fn trust_repeated(&self, run: &mut FinishedRun) {
-        let (kinds, own) = (self.kinds(), run.causes());
+        let kinds = self.kinds();
+        let own = run.causes();
         let fits = |causes: &[String]| run.speed.real_until.is_some() || (!own.is_empty() && own == causes);
         run.observation.doubtful.retain(|kind| {
             let root = run.consequences.cause_of(kind).unwrap_or(kind);
@@ -375,15 +376,14 @@ impl<'a> Accelerator<'a> {
 
     /// Removes the findings that no run has shown at real speed, and their consequences. Returns the former.
     pub fn take_unproven(&self, run: &mut FinishedRun) -> Vec<Finding> {
-        let (real, reason) = (real_kinds(run), Reason::of(run));
-        let (
-            kinds,
-            FinishedRun {
-                observation,
-                consequences,
-                ..
-            },
-        ) = (self.kinds(), run);
+        let real = real_kinds(run);
+        let reason = Reason::of(run);
+        let kinds = self.kinds();
+        let FinishedRun {
+            observation,
+            consequences,
+            ..
+        } = run;
         let is_proven = |kind: &FindingKind| kinds.proven.includes(kind, &reason) || real.contains(kind);
         let stays =
             |it: &Finding| real.contains(&it.kind) || is_proven(consequences.cause_of(&it.kind).unwrap_or(&it.kind));

@@ -47,7 +47,8 @@ impl Confirmed {
     /// Repeats the whole plan of a run that has doubtful violations.
     pub fn settle_doubts(mut self, plan: &Plan, fresh: impl FreshRuns) -> Result<Confirmed, Error> {
         let again = fresh.confirm(plan, &self.run.observation.doubtful, TRIES)?;
-        let (rates, was_repeated) = (again.rates, again.runs.iter().any(FinishedRun::can_refute));
+        let rates = again.rates;
+        let was_repeated = again.runs.iter().any(FinishedRun::can_refute);
         self.set_doubts_aside(was_repeated, |kind| rates.get(kind).is_some_and(|rate| rate.hits > 0));
         Ok(Confirmed { rates, ..self })
     }
@@ -55,7 +56,8 @@ impl Confirmed {
     /// Gives the run a verdict if only kinds of fault without an effect have prevented it. Unless `even_all` is set,
     /// one fault must have had an effect.
     pub fn ignore_idle_kinds(&mut self, even_all: bool) {
-        let (run, is_certain) = (&mut self.run, self.doubts.is_empty());
+        let run = &mut self.run;
+        let is_certain = self.doubts.is_empty();
         let applies = is_certain && run.observation.failure.is_none() && (even_all || !run.effective_faults.is_empty());
         if let Some(validity) = run.validity_without_idle_kinds.filter(|_| applies) {
             run.observation.validity = validity;

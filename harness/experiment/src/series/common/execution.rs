@@ -24,7 +24,8 @@ pub fn execute_runs(
     corpus: Option<&CorpusFiles>,
     on_hosts: Option<(&mut Hosts, &mut dyn Supplier)>,
 ) -> Result<Explored, Error> {
-    let (mut findings, mut saved) = (Findings::new(plan), Instant::now());
+    let mut findings = Findings::new(plan);
+    let mut saved = Instant::now();
     runs.harness.report(Progress::Starting(plan));
     runs.harness.report(Progress::SearchStarted {
         plan,

@@ -96,9 +96,15 @@ impl Findings {
             .and_then(|text| self.count_unknown(&text).then_some(text));
         let folder = self.keep(search.summary.runs, runs, plan, run, &new, is_needed || lead.is_some())?;
         if let Some(text) = lead {
-            let (runs, run) = (LEAD_RUNS, folder.clone());
-            self.leads
-                .insert(fatal_lines::signature(&text), Lead { text, runs, run });
+            let run = folder.clone();
+            self.leads.insert(
+                fatal_lines::signature(&text),
+                Lead {
+                    text,
+                    runs: LEAD_RUNS,
+                    run,
+                },
+            );
         }
         self.outcome.doubts.extend(doubts.into_iter().map(|finding| Doubt {
             kind: finding.kind,
@@ -260,10 +266,8 @@ mod tests {
         let plan =
             crate::plan_file::plan_from_text("system = 'raft'\nenvironment = 'sim'\nseed = 1\ntime-limit = '1s'")
                 .unwrap();
-        let (runs, mut findings) = (
-            RunExecutor::new(&harness, &plan, None, &Default::default()).unwrap(),
-            Findings::new(&plan),
-        );
+        let runs = RunExecutor::new(&harness, &plan, None, &Default::default()).unwrap();
+        let mut findings = Findings::new(&plan);
         let is_stored = ["n1: epoch 3 is old", "n2: epoch 7 is old", "n1: no snapshot"].map(|text| {
             let mut run = simulate(&harness, &plan).unwrap().unwrap();
             run.crashes.push(text.to_string());

@@ -34,9 +34,12 @@ fn health(run: &FinishedRun) -> Health {
 impl FollowUp<'_> {
     /// Returns what counts of a run that was started with [`Accelerator::fast`].
     pub fn settle(&self, role: Role, run: FinishedRun) -> Result<Confirmed, Error> {
-        let (accelerator, plan) = (self.accelerator, self.plan);
+        let accelerator = self.accelerator;
+        let plan = self.plan;
         let repeat = |plan: &Plan| accelerator.repeat(plan, self.fresh);
-        let (mut step, mut confirmed, mut claimed) = (Step::first(role), Confirmed::from(run), Vec::new());
+        let mut step = Step::first(role);
+        let mut confirmed = Confirmed::from(run);
+        let mut claimed = Vec::new();
         loop {
             let (fact, repetition) = match step {
                 Step::Inspect => {
@@ -105,7 +108,8 @@ impl FollowUp<'_> {
         ends_fast: bool,
         only_episode: bool,
     ) -> (RunFact, Option<Repetition>) {
-        let (accelerator, seen) = (self.accelerator, &fast.observation);
+        let accelerator = self.accelerator;
+        let seen = &fast.observation;
         let (plan, start) = match seen.episode_of(&claimed[0]) {
             Some(number) if only_episode && self.plan.has_episodes() => {
                 (plan_of_episode(self.plan, number), seen.episode_start(number))
@@ -168,23 +172,20 @@ mod tests {
 
     /// Returns a run of `plan` that has a violation at 50 s of its faults phase, if `shows` is set.
     fn run(plan: &Plan, shows: bool) -> FinishedRun {
-        let (mut run, plan) = (
-            FinishedRun::new(Observation::default(), Default::default()),
-            plan.clone(),
-        );
+        let mut run = FinishedRun::new(Observation::default(), Default::default());
+        let plan = plan.clone();
         run.speed.real_until = plan.speed.map(|_| plan.speed_after.unwrap_or_default());
         if shows {
-            let (severity, checker, at) = (Severity::Violation, "exclusion".into(), Nanos::secs(50));
+            let at = Nanos::secs(50);
             let kind = FindingKind {
-                severity,
-                checker,
+                severity: Severity::Violation,
+                checker: "exclusion".into(),
                 brief: false,
             };
-            let (title, hosts) = ("two leaders".into(), Vec::new());
             run.observation.findings.push(Finding {
                 kind,
-                title,
-                hosts,
+                title: "two leaders".into(),
+                hosts: Vec::new(),
                 from: at,
                 to: at,
             });
@@ -207,7 +208,8 @@ mod tests {
     /// Settles two rows that have the violation at speed. `repetitions` says whether each further run shows it. Returns
     /// the verdicts, the number of doubts, and the keys `speed-after` of the further runs.
     fn two_rows(repetitions: &[bool]) -> ([Validity; 2], usize, Vec<Option<Nanos>>) {
-        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
+        let harness = Harness::new("unused");
+        let plan = Plan::new("raft", Environment::Local);
         let accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(40), Severity::Violation);
         let started = RefCell::new(Vec::new());
         let fresh = |again: &Plan, _: Option<Viewer>| {
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn a_repetition_without_a_verdict_refutes_nothing() {
-        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
+        let harness = Harness::new("unused");
+        let plan = Plan::new("raft", Environment::Local);
         let spoilers: [fn(&mut FinishedRun); 3] = [
             |run| run.was_cut_short = true,
             |run| run.observation.validity = Validity::Unknown,
@@ -260,7 +263,8 @@ mod tests {
 
     #[test]
     fn a_proof_of_one_row_does_not_fail_a_row_that_was_only_slow() {
-        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
+        let harness = Harness::new("unused");
+        let plan = Plan::new("raft", Environment::Local);
         let accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(40), Severity::Violation);
         let row = |scenario: &str, repeats: bool| {
             let labelled = |run: FinishedRun| FinishedRun {
@@ -283,7 +287,8 @@ mod tests {
 
     #[test]
     fn a_repetition_ends_at_the_proof_that_its_row_needs() {
-        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
+        let harness = Harness::new("unused");
+        let plan = Plan::new("raft", Environment::Local);
         for (proves_each_kind, expected) in [(false, Interest::Satisfied), (true, Interest::Continues)] {
             let mut accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(40), Severity::Violation);
             accelerator.proves_each_kind = proves_each_kind;
@@ -313,10 +318,12 @@ mod tests {
 
     #[test]
     fn only_the_wait_for_a_late_fault_is_fast_until_a_repetition_has_failed() {
-        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
+        let harness = Harness::new("unused");
+        let plan = Plan::new("raft", Environment::Local);
         let accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(10), Severity::Violation);
         let real_from = |seconds| {
-            let (mut fast, at) = (run(&accelerator.fast(&plan), true), Nanos::secs(seconds));
+            let mut fast = run(&accelerator.fast(&plan), true);
+            let at = Nanos::secs(seconds);
             let mut fault = ScheduledFault::new(splitbrain_core::FaultKind::Kill, at, at);
             fault.injected = Some(Injection {
                 id: 1,

@@ -60,7 +60,8 @@ impl Forecast {
 
     /// `waiting` has the work of each run that has not started.
     pub fn left(&self, waiting: &[Nanos], proofs: &Proofs, now: Instant) -> Duration {
-        let ((time, work), elapsed) = (self.finished, now - self.began);
+        let (time, work) = self.finished;
+        let elapsed = now - self.began;
         if work == Nanos::ZERO {
             // Each further set of runs takes longer than the first one has so far.
             let sets = waiting.len().div_ceil(self.width().max(1)).max(1) as u32;
@@ -91,10 +92,11 @@ mod tests {
 
     #[test]
     fn the_estimate_follows_the_finished_runs_and_the_confirmations() {
-        let (began, work, mut proofs) = (Instant::now(), Nanos::secs(100), Proofs::default());
-        let (mut forecast, at) = (Forecast::new(Nanos::secs(50), began), |time| {
-            began + Duration::from_secs(time)
-        });
+        let began = Instant::now();
+        let work = Nanos::secs(100);
+        let mut proofs = Proofs::default();
+        let mut forecast = Forecast::new(Nanos::secs(50), began);
+        let at = |time| began + Duration::from_secs(time);
         (0..2).for_each(|seed| forecast.start(Some(seed), work, at(0)));
         assert_eq!(forecast.left(&[work; 10], &proofs, at(5)).as_secs(), 45);
         assert_eq!(forecast.left(&[work; 10], &proofs, at(30)).as_secs(), 150);

@@ -103,7 +103,8 @@ pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Membe
         part.reading = judged.render(Reading::of);
         part.reading.sketch.iter_mut().for_each(Sketch::cut_setup);
         part.effects = alone.script.iter().map(|fault| (fault.fault.family(), true)).collect();
-        (part.duration, part.speed) = (run.duration / members.len() as u32, run.speed.clone());
+        part.duration = run.duration / members.len() as u32;
+        part.speed = run.speed.clone();
         Some(part)
     };
     episodes(members).zip(members).map(part).collect()

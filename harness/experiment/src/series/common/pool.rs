@@ -152,7 +152,8 @@ impl Queue for Supply<'_, '_, '_, '_> {
         if self.pool.remaining == 0 || hosts.timetable.has_ended() || runs.broken_cluster.get().is_some() {
             return None;
         }
-        let ((max_delay, interval), proofs) = (self.supplier.peek(&self.pool)?, hosts.accelerator.proofs());
+        let (max_delay, interval) = self.supplier.peek(&self.pool)?;
+        let proofs = hosts.accelerator.proofs();
         let fault_free = proofs.active.iter().filter(|(start, _)| start.elapsed() > START);
         Some(match runs.max_jobs() {
             Some(jobs) => Room::Among(jobs + proofs.waiting),
@@ -195,7 +196,8 @@ pub fn run_on_hosts(
     runs: &RunExecutor,
     on_run: &mut RunFinishedCallback,
 ) -> Result<usize, Error> {
-    let (deadline, confirmer) = (hosts.timetable.deadline, Confirmer::default());
+    let deadline = hosts.timetable.deadline;
+    let confirmer = Confirmer::default();
     let accelerator = hosts.accelerator.clone();
     let forecast = &Mutex::new(Forecast::new(supplier.estimate(hosts, runs), Instant::now()));
     let other_load = if runs.follows_load { other_load() } else { 0.0 };
@@ -237,10 +239,8 @@ pub fn run_on_hosts(
         let Some(run) = run?.map(labelled) else { return Ok(None) };
         accelerator.announce(&run);
         let has_time = || deadline.is_none_or(|end| Instant::now() < end);
-        let (duration, at_real_speed) = (
-            Nanos::from(run.duration),
-            Nanos::from(run.duration) + run.observation.faults_phase(),
-        );
+        let duration = Nanos::from(run.duration);
+        let at_real_speed = Nanos::from(run.duration) + run.observation.faults_phase();
         let fresh = |again: &Plan, viewer: Option<Viewer>| {
             if viewer.is_none() && !scenario.is_empty() {
                 let time = if accelerator.pacing.is_some() && again == plan {

@@ -37,7 +37,8 @@ pub struct Series<'a> {
 
 impl<'a> Series<'a> {
     pub fn prepare(harness: &'a Harness, written: &Plan, options: SeriesOptions) -> Result<Series<'a>, Error> {
-        let (began, timestamp) = (Instant::now(), run_store::format_timestamp(SystemTime::now()));
+        let began = Instant::now();
+        let timestamp = run_store::format_timestamp(SystemTime::now());
         let (written, plan) = complete(harness, written, &options)?;
         let mut search = new_search(&harness.registry, &plan, options.strategy)?;
         let folder = (options.corpus.clone()).filter(|_| options.strategy == SearchStrategy::Guided);
@@ -57,9 +58,11 @@ impl<'a> Series<'a> {
 
     /// Without `proves_each_kind`, hazards need no proof at real speed once a violation has one.
     pub fn hosts(&self, proves_each_kind: bool) -> Result<Hosts<'a>, Error> {
-        let (harness, plan) = (self.runs.harness, &self.plan);
+        let harness = self.runs.harness;
+        let plan = &self.plan;
         let setting = Setting::new(plan, harness.registry.system_of(plan)?.as_ref());
-        let (timeout, fails_from) = (setting.header.failure_timeout(), self.options.fail_on.min_severity());
+        let timeout = setting.header.failure_timeout();
+        let fails_from = self.options.fail_on.min_severity();
         let mut accelerator = Accelerator::new(harness, &self.written, plan, timeout, fails_from);
         accelerator.proves_each_kind = proves_each_kind;
         let deadline = self.options.time.and_then(|time| self.began.checked_add(time.into()));

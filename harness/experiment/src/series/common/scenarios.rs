@@ -120,7 +120,8 @@ impl Setting {
 
     /// Returns the plan in which `script` replaces all faults. Its time limit leaves room for slow recoveries.
     pub fn with_script(&self, script: Vec<ScheduledFault>) -> Plan {
-        let (recovery, turns) = (self.recovery(), self.stage.candidates.len() as u64);
+        let recovery = self.recovery();
+        let turns = self.stage.candidates.len() as u64;
         let grace = |it: &ScheduledFault| it.grace.unwrap_or_default() * if it.rolling.is_some() { turns } else { 1 };
         let graces = script.iter().map(grace).fold(Nanos::ZERO, |sum, grace| sum + grace);
         let ends = episode_ends(&script, self.stage.candidates.len()).into_iter();
@@ -134,8 +135,10 @@ impl Setting {
 
     /// Returns the plan that runs `cases` one after the other, with their usual times.
     pub fn plan_of(&self, cases: &[&Case], seed: u64) -> Result<Plan, Error> {
-        let (mut script, mut rng) = (Vec::new(), seed::rng_for_label(seed, "scenario"));
-        let (invalid, mut fault_free) = (|why: ScenarioError| Error::usage_error(why.to_string()), Nanos::ZERO);
+        let mut script = Vec::new();
+        let mut rng = seed::rng_for_label(seed, "scenario");
+        let invalid = |why: ScenarioError| Error::usage_error(why.to_string());
+        let mut fault_free = Nanos::ZERO;
         let mut early = Vec::new();
         for case in cases {
             let faults = case.usual_script(&self.stage, &mut rng).map_err(invalid)?;

@@ -127,8 +127,10 @@ impl Budget<'_> {
         on_run: &mut RunFinishedCallback,
     ) -> Result<(), Error> {
         runs.deadline = self.deadline();
-        let (mut is_finished, mut remaining) = (false, self.runs.saturating_sub(search.summary.runs));
-        let (mut previous, mut next) = (Vec::new(), Vec::new());
+        let mut is_finished = false;
+        let mut remaining = self.runs.saturating_sub(search.summary.runs);
+        let mut previous = Vec::new();
+        let mut next = Vec::new();
         while !is_finished && remaining > 0 {
             let plans = match next.is_empty() {
                 true => propose_batch(search, runs.jobs, remaining),

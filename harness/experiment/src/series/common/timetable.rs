@@ -163,7 +163,8 @@ impl Timetable {
     pub fn note_end(&mut self, run: &FinishedRun) {
         if run.observation.faults_phase() > Nanos::ZERO {
             let faults = scaled(run.observation.faults_phase(), 1.0 / run.speed.mean());
-            let ((mean, runs), outside) = (self.overhead, run.duration.saturating_sub(faults.into()));
+            let (mean, runs) = self.overhead;
+            let outside = run.duration.saturating_sub(faults.into());
             // A confirmation says nothing about the next runs.
             if run.speed.real_until.is_none_or(|until| until == Nanos::ZERO) {
                 self.speed += (run.speed.mean() - self.speed) / (runs + 2) as f64;

@@ -169,7 +169,8 @@ impl LoadLimiter {
 
     /// Returns whether another run may start beside the `active` jobs. The caller should ask several times per second.
     pub fn admit(&mut self, demand: Demand, active: usize) -> bool {
-        let (clusters, now) = (active.saturating_sub(demand.idle), Instant::now());
+        let clusters = active.saturating_sub(demand.idle);
+        let now = Instant::now();
         let usage = MachineUsage::read();
         let (sampled, earlier) = std::mem::replace(&mut self.last_sample, (now, usage));
         let threads = (run_queue() - demand.other_load).max(0.0);

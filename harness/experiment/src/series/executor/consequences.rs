@@ -11,7 +11,8 @@ pub struct Consequences(BTreeMap<(Severity, String), FindingKind>);
 impl Consequences {
     pub fn of_run(header: &Header, verdicts: &[Verdict]) -> Consequences {
         let key = |n: &NumberedAnomaly| (n.anomaly.severity, n.checker.to_string());
-        let (findings, mut causes) = (group_anomalies(&header.promises, verdicts), BTreeMap::new());
+        let findings = group_anomalies(&header.promises, verdicts);
+        let mut causes = BTreeMap::new();
         for finding in findings
             .iter()
             .filter(|f| f.first.anomaly.severity == Severity::Violation)

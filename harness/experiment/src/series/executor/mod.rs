@@ -101,8 +101,11 @@ impl<'a> RunExecutor<'a> {
             CpuDemand::Real => 2 * available_cpu_count(),
         };
         if let Some(mount) = plan.shared_mount().filter(|_| jobs != Some(1)) {
-            let (dropped, why) = ("concurrent runs", &format!("all would write to {mount}"));
-            harness.report(Progress::Narrowed { dropped, why });
+            let why = &format!("all would write to {mount}");
+            harness.report(Progress::Narrowed {
+                dropped: "concurrent runs",
+                why,
+            });
             jobs = Some(1);
         }
         scratch::remove_abandoned_temp_dirs(&harness.store);
@@ -248,7 +251,8 @@ impl<'a> RunExecutor<'a> {
         viewer: Option<Viewer>,
     ) -> Result<Option<FinishedRun>, Error> {
         let folder = TempStore::create(&self.harness.store).map_err(|e| self.failed_to_start(e.into()))?;
-        let (usage, began) = (MachineUsage::read(), Instant::now());
+        let usage = MachineUsage::read();
+        let began = Instant::now();
         let path = folder.path().join(&plan.name).join("latest");
         let in_child = |stop: &Cancellation| {
             self.run_in_child(plan, &folder, stop)
@@ -280,7 +284,8 @@ impl<'a> RunExecutor<'a> {
             }
             Err(error) => FinishedRun::failed(failure.unwrap_or_else(|| error.message().to_string())),
         };
-        (run.folder, run.duration) = (Some(folder), began.elapsed());
+        run.folder = Some(folder);
+        run.duration = began.elapsed();
         Ok(Some(run).filter(|run| !was_stopped || run.observation.validity == Validity::Invalid))
     }
 

@@ -32,7 +32,8 @@ pub type Viewer<'a> = &'a (dyn Fn(&FinishedRun) -> Interest + Sync);
 
 fn preview(harness: &Harness, run: &Path) -> Option<FinishedRun> {
     let judged = harness.check(run).ok()?;
-    let (history, verdicts) = (&judged.history, &judged.verdicts);
+    let history = &judged.history;
+    let verdicts = &judged.verdicts;
     let observation = judged.observer().finish(verdicts, Vec::new(), None);
     let mut run = FinishedRun::new(observation, Consequences::of_run(&history.header, verdicts));
     run.speed = SpeedLog::of(&judged.history.events);
@@ -47,9 +48,11 @@ pub fn with_previews<T>(
     viewer: Viewer,
     execute: impl FnOnce(&Cancellation) -> T,
 ) -> Option<T> {
-    let (own, (is_active, end)) = (&Cancellation::default(), channel::<()>());
+    let own = &Cancellation::default();
+    let (is_active, end) = channel::<()>();
     let view = move || {
-        let (mut interest, mut due) = (Interest::Continues, Instant::now() + MIN_PAUSE);
+        let mut interest = Interest::Continues;
+        let mut due = Instant::now() + MIN_PAUSE;
         while end.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             own.follow(stop);
             let now = Instant::now();

@@ -64,6 +64,7 @@ fn forced_kill(events: &[Event], plan: &Plan) -> Option<String> {
             _ => {}
         }
     }
-    let (host, grace) = (running.first()?, format_exact(*grace));
+    let host = running.first()?;
+    let grace = format_exact(*grace);
     Some(format!("{host} had to be killed {grace} after SIGTERM"))
 }

@@ -25,7 +25,8 @@ impl Tally {
     }
 
     fn add(&mut self, plan: Plan, run: FinishedRun, shows: Option<bool>) {
-        let (is_hit, seen) = (shows == Some(true), &run.observation);
+        let is_hit = shows == Some(true);
+        let seen = &run.observation;
         let interest = |is_hit: bool, run: &FinishedRun| (is_hit, (!is_hit).then_some(run.observation.validity));
         let best = (self.example.as_ref()).map(|(_, best)| interest(self.rate.hits > 0, best));
         let counts = is_hit || (shows.is_some() && seen.failure.is_none() && seen.validity != Validity::Unknown);
@@ -95,7 +96,8 @@ pub trait FreshRuns: Sized {
                         .iter()
                         .filter(|(_, run)| run.observation.finding_of_kind(kind).is_some());
                     let rate = so_far.rates.entry(kind.clone()).or_default();
-                    (rate.hits, rate.runs) = (hits.count() as u32, rate.runs + batch.len() as u32);
+                    rate.hits = hits.count() as u32;
+                    rate.runs = rate.runs + batch.len() as u32;
                 }
                 so_far.runs.extend(batch.into_iter().map(|(_, run)| run));
             },
@@ -120,7 +122,8 @@ fn repeat<S: Default>(
     mut missing: impl FnMut(&S) -> u32,
     mut add: impl FnMut(&mut S, Vec<(Plan, FinishedRun)>),
 ) -> Result<S, Error> {
-    let (mut state, mut started) = (S::default(), 0);
+    let mut state = S::default();
+    let mut started = 0;
     loop {
         let plans = Vec::from_iter((started..started + missing(&state)).take(runs.width()).map(&plan));
         let results = runs.execute(&plans)?;
@@ -149,7 +152,8 @@ mod tests {
         let runs = |plan: &Plan| {
             let mut run = FinishedRun::failed(format!("run {}", plan.seed?));
             if plan.seed? == 1 {
-                (run.observation.failure, run.observation.validity) = (None, Validity::Valid);
+                run.observation.failure = None;
+                run.observation.validity = Validity::Valid;
             }
             Some(run)
         };

@@ -53,7 +53,9 @@ pub fn schedule<Q: Queue>(
     interrupt: &Cancellation,
     work: impl Fn(&Q::Job, &Cancellation) -> Q::Output + Sync,
 ) -> Result<usize, Error> {
-    let (stop, (submit, submitted), (finish, finished)) = (Cancellation::default(), channel(), channel());
+    let stop = Cancellation::default();
+    let (submit, submitted) = channel();
+    let (finish, finished) = channel();
     let submitted = Mutex::new(submitted);
     let execute_next = || {
         let next = submitted
@@ -64,7 +66,10 @@ pub fn schedule<Q: Queue>(
         let output = catch_unwind(AssertUnwindSafe(|| work(&job, &stop)));
         finish.send((room, job, output)).ok()
     };
-    let (mut active, mut threads, mut most, mut error) = (ActiveJobs::default(), 0, 0, None);
+    let mut active = ActiveJobs::default();
+    let mut threads = 0;
+    let mut most = 0;
+    let mut error = None;
     std::thread::scope(|scope| {
         // The threads end when this sender is dropped.
         let submit = submit;

@@ -25,7 +25,8 @@ pub fn simulate(harness: &Harness, plan: &Plan) -> Result<Option<FinishedRun>, E
     let (header, mut nemesis) = header_and_nemesis(plan, registry.system_of(plan)?.as_ref())?;
     let operations = protocol.definition().operations;
     let execute = || {
-        let (mut judge, mut observer) = (Judge::new(header.clone()), Observer::new(&header));
+        let mut judge = Judge::new(header.clone());
+        let mut observer = Observer::new(&header);
         // Only the checkers that the user has added need the whole history.
         let mut events = Vec::new();
         let mut process = |batch: &mut Vec<Event>| {

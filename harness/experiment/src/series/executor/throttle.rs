@@ -60,8 +60,10 @@ impl Throttle {
             state = woken.expect("no thread panics while it holds the lock").0;
         }
         state.active += 1;
-        let (throttle, limit) = (self, state.limit);
-        Some(Turn { throttle, limit })
+        Some(Turn {
+            throttle: self,
+            limit: state.limit,
+        })
     }
 }
 

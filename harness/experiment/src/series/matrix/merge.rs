@@ -30,7 +30,8 @@ impl<'a> MergedShards<'a> {
         };
         merged.plan.shard = None;
         merged.plan.cells.iter_mut().for_each(|cell| cell.skip_reason = None);
-        let (mut skipped, fingerprint) = (BTreeMap::new(), merged.plan.fingerprint());
+        let mut skipped = BTreeMap::new();
+        let fingerprint = merged.plan.fingerprint();
         for folder in folders {
             let plan = MatrixPlan::read(folder)?;
             if plan.fingerprint() != fingerprint {

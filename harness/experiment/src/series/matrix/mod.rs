@@ -279,7 +279,8 @@ fn results_of_cells(
     baseline: &Baseline,
     ignored: &mut Vec<KnownAnomaly>,
 ) -> (Vec<Validity>, bool) {
-    let (mut results, mut has_failed) = (Vec::new(), matrix.count_runs_with(MatrixRunResult::Failed) > 0);
+    let mut results = Vec::new();
+    let mut has_failed = matrix.count_runs_with(MatrixRunResult::Failed) > 0;
     for (planned, cell) in plan.cells_of_shard().zip(&matrix.cells) {
         let MatrixRunResult::Judged(validity) = cell.result else {
             continue;

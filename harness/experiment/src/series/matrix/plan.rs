@@ -183,7 +183,8 @@ pub fn create_plan(registry: &Registry, args: &MatrixOptions) -> Result<MatrixPl
         .map(variants::parse)
         .transpose()?
         .unwrap_or_default();
-    let (mut cells, mut problems) = (Vec::new(), Vec::new());
+    let mut cells = Vec::new();
+    let mut problems = Vec::new();
     for (typed, system) in args.systems.iter().zip(&systems) {
         let selector = if is_path(typed) { typed } else { system.manifest().name };
         for faults in &faults {

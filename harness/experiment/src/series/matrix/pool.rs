@@ -58,10 +58,8 @@ impl<'a> Cells<'a> {
     }
 
     fn run_cell(&self, cell: &PlannedCell, stop: &Cancellation) -> anyhow::Result<RunProcessExit> {
-        let (store, limit) = (
-            &self.dir.join("cells").join(&cell.id),
-            Duration::from_secs(cell.time_limit_secs),
-        );
+        let store = &self.dir.join("cells").join(&cell.id);
+        let limit = Duration::from_secs(cell.time_limit_secs);
         std::fs::create_dir_all(store)?;
         std::fs::create_dir_all(self.dir.join("logs"))?;
         let [stdout, stderr] = &[record::stdout_path, record::stderr_path].map(|path| path(self.dir, cell));

@@ -198,10 +198,8 @@ pub fn read_finished_runs(dir: &Path, plan: &MatrixPlan) -> Result<BTreeMap<Stri
         }
         _ => {}
     }
-    let (ids, mut finished) = (
-        BTreeSet::from_iter(plan.cells_of_shard().map(|cell| &cell.id)),
-        BTreeMap::new(),
-    );
+    let ids = BTreeSet::from_iter(plan.cells_of_shard().map(|cell| &cell.id));
+    let mut finished = BTreeMap::new();
     let lines = text.split_inclusive(|b| *b == b'\n').zip(1..);
     for (line, number) in lines.filter(|(line, _)| line.len() > 1 && line.ends_with(b"\n")) {
         let invalid = |e| Error::usage_error(format!("{}, line {number}: {e}", path.display()));

@@ -71,7 +71,8 @@ impl Conclusion {
     }
 
     pub fn save(&mut self, series: &Series) {
-        let (store, name) = (&series.runs.harness.store, &series.timestamp);
+        let store = &series.runs.harness.store;
+        let name = &series.timestamp;
         let file = (store.join(SEARCHES_FOLDER)).join(format!("{name}-{}.json", self.result.outcome.seed));
         let saved: Result<(), Error> = save_json(&file, &self.result).and_then(|()| save_latest(store, &self.result));
         self.result.outcome.save_error = saved.err();

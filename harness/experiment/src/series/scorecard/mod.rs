@@ -65,8 +65,11 @@ impl Entry {
     /// `why` is the summary for as long as the row has no run.
     fn new(name: &str, scenario: &Scenario, case: Option<Case>, why: String) -> Entry {
         let mut row = Row::default();
-        (row.is_fault_free, row.is_pending) = (scenario.is_fault_free(), case.is_some());
-        (row.scenario, row.incident, row.summary) = (name.into(), scenario.incident.clone(), why);
+        row.is_fault_free = scenario.is_fault_free();
+        row.is_pending = case.is_some();
+        row.scenario = name.into();
+        row.incident = scenario.incident.clone();
+        row.summary = why;
         Entry {
             row,
             case,
@@ -128,7 +131,8 @@ impl<'a> Card<'a> {
     ) -> Result<Card<'a>, Error> {
         let selected = options.selected.as_deref();
         let names = selected.filter(|names| names.iter().all(|name| name != "all"));
-        let (mut entries, mut steps) = (Vec::new(), None);
+        let mut entries = Vec::new();
+        let mut steps = None;
         let is_named = |scenario: &str| {
             names
                 .into_iter()
@@ -283,10 +287,8 @@ impl<'a> Card<'a> {
 
     /// Returns the number of rows that have a result, and of those that can get one.
     pub fn count_rows(&self) -> (usize, usize) {
-        let (open, all) = (
-            self.entries.iter().filter(|it| it.row.is_pending && it.row.runs == 0),
-            self.cases().count(),
-        );
+        let open = self.entries.iter().filter(|it| it.row.is_pending && it.row.runs == 0);
+        let all = self.cases().count();
         (all - open.count(), all)
     }
 
@@ -351,7 +353,8 @@ impl<'a> Card<'a> {
     pub fn give_up(&mut self, index: usize, why: &str, setting: &Setting) {
         let Entry { row, state, .. } = &mut self.entries[index];
         if state.next(RowFact::Futile) == Some(RowAction::GiveUp) {
-            (row.summary, row.is_pending) = (why.to_string(), false);
+            row.summary = why.to_string();
+            row.is_pending = false;
             self.waiting.retain(|(other, _)| *other != index);
             self.queue_trials(setting);
         }
@@ -542,9 +545,11 @@ impl<'a> Card<'a> {
 
     /// Compares the rows with the baseline, and finds their causes.
     pub fn finish(self, plan: &Plan) -> Scorecard {
-        let (baseline, mut card) = (&self.options.baseline, Scorecard::default());
+        let baseline = &self.options.baseline;
+        let mut card = Scorecard::default();
         for (index, entry) in self.entries.iter().enumerate() {
-            let (mut row, charges) = (self.row(index), self.charges(index));
+            let mut row = self.row(index);
+            let charges = self.charges(index);
             let failing = Vec::from_iter(entry.attempts.iter().flat_map(|attempt| attempt.failing(charges)));
             let is_new = |kind: &&FindingKind| self.is_new(plan, &row, kind);
             let limit = baseline.time_limit(&self.name, &row);
@@ -555,9 +560,11 @@ impl<'a> Card<'a> {
                 .reduce(f64::min)
                 .filter(|_| row.times().len() > 1);
             if failing.iter().any(is_new) {
-                (row.fails, row.change) = (true, (!baseline.is_empty()).then_some(Change::New));
+                row.fails = true;
+                row.change = (!baseline.is_empty()).then_some(Change::New);
             } else if let Some((fastest, limit)) = fastest.zip(limit).filter(|(fastest, limit)| fastest > limit) {
-                (row.fails, row.change) = (true, Some(Change::Slower));
+                row.fails = true;
+                row.change = Some(Change::Slower);
                 row.summary = format!("each run took {fastest:.1} s or more, and the baseline allows {limit:.1} s");
             } else if !failing.is_empty() {
                 row.change = Some(Change::Known);
@@ -571,7 +578,9 @@ impl<'a> Card<'a> {
         let mut entries = self.entries.iter();
         (card.rows).retain(|row| entries.next().is_some_and(|entry| entry.has_own_row(row)));
         self.add_steps(&mut card);
-        (card.name, card.title, card.seconds) = (self.name, plan.title(), self.seconds);
+        card.name = self.name;
+        card.title = plan.title();
+        card.seconds = self.seconds;
         card
     }
 }

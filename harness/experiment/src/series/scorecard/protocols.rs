@@ -27,7 +27,9 @@ impl Card<'_> {
             let Some((_, names)) = needed_protocols(plan).filter(is_unused).filter(|_| entry.row.runs == 0) else {
                 return true;
             };
-            (entry.case, entry.row.is_pending, entry.row.is_inapplicable) = (None, false, true);
+            entry.case = None;
+            entry.row.is_pending = false;
+            entry.row.is_inapplicable = true;
             entry.row.summary = format!("needs a program that uses {names}");
             false
         });

@@ -224,7 +224,8 @@ pub fn with_result(measured: &Row, attempts: &[Attempt], charges: Charges) -> Ro
         Standing::Hazard => RowResult::Hazard,
         Standing::Violation => RowResult::Violation,
     };
-    (row.summary, row.command) = (attempt.judge(charges).1, Some(attempt.command.clone()));
+    row.summary = attempt.judge(charges).1;
+    row.command = Some(attempt.command.clone());
     for remark in &attempt.remarks {
         if row.summary.is_empty() {
             row.summary.clone_from(remark);
@@ -232,7 +233,8 @@ pub fn with_result(measured: &Row, attempts: &[Attempt], charges: Charges) -> Ro
             row.summary += &format!("; {remark}");
         }
     }
-    (row.is_masked, row.is_pending) = (standing == Standing::Masked, false);
+    row.is_masked = standing == Standing::Masked;
+    row.is_pending = false;
     row.run = attempt.folder.clone().filter(|_| standing != Standing::Survived);
     row.sketch = attempt.reading.sketch.clone();
     let kinds = attempts.iter().flat_map(|attempt| &attempt.kinds);

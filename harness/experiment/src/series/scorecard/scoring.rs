@@ -191,14 +191,17 @@ impl Supplier for Scoring<'_> {
     }
 
     fn report_progress(&self, pool: &Pool) {
-        let (card, timetable) = (&self.card, &pool.hosts.timetable);
+        let card = &self.card;
+        let timetable = &pool.hosts.timetable;
         let mut plans = card.waiting_plans();
         plans.extend(self.next.iter().map(|(_, plan)| plan));
         plans.retain(|plan| pool.remaining > 0 && timetable.allows(timetable.faults_phase(plan)));
         let waiting = Vec::from_iter(plans.iter().map(|plan| timetable.work(plan)));
-        let (proofs, is_open) = (pool.hosts.accelerator.proofs(), self.active_rows + waiting.len() > 0);
+        let proofs = pool.hosts.accelerator.proofs();
+        let is_open = self.active_rows + waiting.len() > 0;
         let left = is_open.then(|| pool.forecast().left(&waiting, &proofs, Instant::now()));
-        let ((done, rows), elapsed) = (card.count_rows(), card.elapsed());
+        let (done, rows) = card.count_rows();
+        let elapsed = card.elapsed();
         pool.runs.harness.report(Progress::Scored {
             done,
             unconfirmed: (proofs.waiting + proofs.active.len()).min(self.active_rows),

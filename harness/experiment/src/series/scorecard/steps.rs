@@ -52,7 +52,8 @@ impl Entry {
             return Err(why);
         }
         let mut entry = Entry::new(&case.name.clone(), &case.scenario.clone(), Some(case), NO_TIME.into());
-        (entry.family, entry.trial) = (Family::of(&plan, &setting.stage), Some(trial));
+        entry.family = Family::of(&plan, &setting.stage);
+        entry.trial = Some(trial);
         Ok(entry)
     }
 
@@ -80,7 +81,9 @@ impl Card<'_> {
         let Some(steps) = self.steps.as_ref().filter(|_| !awaits_learning_scenario) else {
             return;
         };
-        let (mut entries, mut skipped, all) = (Vec::new(), Vec::new(), trials(&steps.learned));
+        let mut entries = Vec::new();
+        let mut skipped = Vec::new();
+        let all = trials(&steps.learned);
         let queued = Vec::from_iter(self.entries.iter().filter_map(|it| it.trial.as_ref()));
         // These trials stand for the rows that crash, freeze and redeploy a worker.
         let budget = steps.budget + all.iter().filter(|it| it.fault.then.is_some()).count();
@@ -131,11 +134,13 @@ impl Card<'_> {
             result,
             summary: why.into(),
         };
-        let (mut grid, mut total) = (StepGrid::default(), Row::default());
+        let mut grid = StepGrid::default();
+        let mut total = Row::default();
         for (index, entry) in self.entries.iter().enumerate() {
             if let Some((trial, row)) = entry.trial.as_ref().map(|trial| (trial, self.row(index))) {
                 grid.trials.push(cell(trial, row.seen(), &row.summary));
-                (total.runs, total.seconds) = (total.runs + row.runs, total.seconds + row.seconds);
+                total.runs = total.runs + row.runs;
+                total.seconds = total.seconds + row.seconds;
             }
         }
         let skipped = self.steps.iter().flat_map(|steps| &steps.skipped);
@@ -143,7 +148,8 @@ impl Card<'_> {
         grid.unread = Vec::from_iter(self.steps.iter().flat_map(|it| it.learned.unread.iter().cloned()));
         let has_findings = grid.trials.iter().any(|it| it.result > RowResult::Survived);
         let has_survived = grid.trials.iter().any(|it| it.result == RowResult::Survived);
-        (total.scenario, total.summary) = (STEPS.into(), grid.summary());
+        total.scenario = STEPS.into();
+        total.summary = grid.summary();
         total.incident = self.steps.iter().map(|it| it.incident.as_str()).collect();
         let mut names = self.options.selected.iter().flatten();
         let is_named = names.any(|name| name.split('/').next() == Some(STEPS));

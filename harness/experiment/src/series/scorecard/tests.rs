@@ -20,7 +20,8 @@ const PLAN: &str = "name = 'mine'\n[deploy]\nfailure-timeout = '2s'\nserver.comm
                     promises.exclusive-work = 'unless pause'";
 
 fn setting(text: &str) -> (Harness, Setting, Plan, Permission) {
-    let (harness, written) = (Harness::new("unused"), plan_file::plan_from_text(text).unwrap());
+    let harness = Harness::new("unused");
+    let written = plan_file::plan_from_text(text).unwrap();
     let plan = harness.prepare_series(&written, true).unwrap();
     let setting = Setting::new(&plan, &*harness.registry.system_of(&plan).unwrap());
     (harness, setting, plan, Permission::of(&written))
@@ -69,11 +70,14 @@ fn run(plan: &Plan, shows: Shows) -> FinishedRun {
         }
         Shows::EarlyAndStopped => {
             run = self::run(plan, Shows::Early);
-            (run.was_cut_short, run.why_unknown) = (true, "the run was aborted".into());
+            run.was_cut_short = true;
+            run.why_unknown = "the run was aborted".into();
         }
         Shows::Unknown => run.observation.validity = Validity::Unknown,
         Shows::Leaderless(was_overloaded) => {
-            (run.observation.validity, run.lacks_leader, run.was_overloaded) = (Validity::Unknown, true, was_overloaded)
+            run.observation.validity = Validity::Unknown;
+            run.lacks_leader = true;
+            run.was_overloaded = was_overloaded;
         }
         Shows::NoEffect => {}
         Shows::Unconfirmed => {
@@ -343,7 +347,8 @@ fn a_run_that_doubts_the_step_down_line_is_repeated_after_a_scenario_that_shows_
         card.record(index, &plan, &run, &setting);
         last = Some(plan);
     }
-    let (last, row) = (last.unwrap(), card.finish(&plan).rows.remove(1));
+    let last = last.unwrap();
+    let row = card.finish(&plan).rows.remove(1);
     let names = "leader-freezes,leader-is-isolated";
     assert!(row.fails && row.command.unwrap().contains(names));
     let repeated = harness.scenario_plan(
@@ -464,8 +469,10 @@ fn errors_of_http_do_not_apply_to_redis() {
 
 /// Calls `test` with the whole scorecard of a search at real speed.
 fn with_whole_card(test: impl FnOnce(Card, &Setting, &Plan)) {
-    let ((harness, setting, plan, permission), options) = (setting(PLAN), ScorecardOptions::default());
-    let (registry, fails_from) = (&harness.registry, Severity::Violation);
+    let (harness, setting, plan, permission) = setting(PLAN);
+    let options = ScorecardOptions::default();
+    let registry = &harness.registry;
+    let fails_from = Severity::Violation;
     let card = Card::new(registry, &setting, &permission, &options, DEEP, fails_from, false);
     test(card.unwrap(), &setting, &plan);
 }
@@ -503,7 +510,8 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
 #[test]
 fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
     use splitbrain_core::writes::WriteProtocol::{Http, Postgres};
-    let (errors, read_only) = ("lock-server-returns-errors", "lock-server-is-read-only");
+    let errors = "lock-server-returns-errors";
+    let read_only = "lock-server-is-read-only";
     for (protocols, has_unread, dropped) in [
         (vec![Postgres], false, vec![errors]),
         (vec![Http], false, vec![read_only]),
@@ -512,7 +520,8 @@ fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
     ] {
         with_whole_card(|mut card, setting, whole_plan| {
             let (index, plan) = card.take(|_| true).unwrap();
-            let (mut fault_free, waiting) = (run(&plan, FAULT_FREE), card.waiting_plans().len());
+            let mut fault_free = run(&plan, FAULT_FREE);
+            let waiting = card.waiting_plans().len();
             fault_free.steps.protocols = protocols;
             fault_free
                 .steps
@@ -537,7 +546,8 @@ fn after_a_slow_start_rows_share_a_local_cluster_if_similar_ones_have_survived()
         with_whole_card(|mut card, setting, _| {
             let (index, plan) = card.take(Plan::has_episodes).unwrap();
             let mut first = run(&plan, shows);
-            (first.has_left_setup, first.speed.real_setup) = (true, Nanos::secs(start));
+            first.has_left_setup = true;
+            first.speed.real_setup = Nanos::secs(start);
             card.record(index, &plan, &first, setting);
             let mut members = vec![card.take(Plan::has_episodes).unwrap()];
             card.share_slow_starts(4);
@@ -583,7 +593,8 @@ fn a_test_ends_if_the_run_without_faults_hides_the_other_rows() {
         (false, Shows::Violation("exactly-once"), "increase --time"),
     ] {
         let options = ScorecardOptions::default();
-        let (registry, fails_from) = (&harness.registry, Severity::Violation);
+        let registry = &harness.registry;
+        let fails_from = Severity::Violation;
         let mut card = Card::new(registry, &setting, &permission, &options, DEEP, fails_from, false).unwrap();
         card.ends_if_void = ends_if_void;
         let (index, fault_free) = card.take(|_| true).unwrap();

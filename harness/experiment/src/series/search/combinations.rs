@@ -78,7 +78,8 @@ fn search(harness: &Harness, written: &Plan, depth: Depth, scenario: &str) -> Re
 
 fn use_in_each_command(text: &str, scenario: &str) -> Result<(), crate::Error> {
     let store = tempfile::tempdir().unwrap();
-    let (harness, plan) = (Harness::new(store.path()), plan_file::plan_from_text(text)?);
+    let harness = Harness::new(store.path());
+    let plan = plan_file::plan_from_text(text)?;
     harness.prepare(&plan, RunOptions::default())?;
     search(&harness, &plan, Depth::Quick, scenario)?;
     search(&harness, &plan, Depth::Deep, scenario)?;

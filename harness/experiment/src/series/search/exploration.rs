@@ -53,7 +53,8 @@ impl Exploration {
         mut cases: Vec<Case>,
         varies_rate: bool,
     ) -> Exploration {
-        let (plan, seed) = (&setting.header.plan, setting.header.seed);
+        let plan = &setting.header.plan;
+        let seed = setting.header.seed;
         let is_permitted = |plan: &Plan| plan.script.iter().all(|fault| permission.objection(fault).is_none());
         cases.retain(|case| case.scenario.has_faults());
         // An excuse would also count for the other episodes of a run.
@@ -116,7 +117,8 @@ impl Exploration {
         mut draw: impl FnMut(&mut Exploration, &Setting) -> Option<(Option<Selection>, Vec<Vec<ScheduledFault>>)>,
     ) -> Option<(Plan, Selections)> {
         let setting = Setting::new(&slot.plan, slot.system);
-        let (mut plan, mut selections) = (setting.with_script(Vec::new()), Vec::new());
+        let mut plan = setting.with_script(Vec::new());
+        let mut selections = Vec::new();
         for _ in 0..MAX_DRAWS {
             let Some((selection, parts)) = draw(self, &setting) else {
                 break;
@@ -164,7 +166,8 @@ impl Exploration {
     pub fn add_coverage(&self, card: &mut Scorecard) {
         [card.combinations, card.pairs] = self.product.shares(&self.mechanisms).map(|share| {
             let mut covered = Covered::default();
-            (covered.covered, covered.all) = (share.covered, share.all);
+            covered.covered = share.covered;
+            covered.all = share.all;
             Some(covered)
         });
     }

@@ -25,7 +25,8 @@ impl<'a> Exploring<'a> {
         wanted: &'a ScorecardOptions,
     ) -> Result<Exploring<'a>, Error> {
         let Series { written, plan, .. } = series;
-        let (harness, mut varied) = (series.runs.harness, options.varies.clone());
+        let harness = series.runs.harness;
+        let mut varied = options.varies.clone();
         varied.retain(|property| match property {
             Varied::Faults => {
                 options.adds_faults && written.faults.kinds.is_empty() && written.faults.targets.is_empty()

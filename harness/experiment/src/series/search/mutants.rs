@@ -66,7 +66,9 @@ impl Harness {
             time: None,
             stops_at: &is_caught,
         };
-        let (began, mut counts, mut first) = (Instant::now(), Vec::new(), None);
+        let began = Instant::now();
+        let mut counts = Vec::new();
+        let mut first = None;
         for repeat in 0..options.repeats {
             plan.seed = Some(seed::derive_seed(options.seed, &format!("repeat {repeat}")));
             let mut search = new_search(&self.registry, &plan, options.strategy)?;

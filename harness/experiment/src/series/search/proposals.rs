@@ -105,7 +105,8 @@ impl<'a> Proposals<'a> {
         let Some(space) = &self.space else {
             return Ok((search.propose_next_plan(), Vec::new()));
         };
-        let (system, seed) = (self.system.as_ref(), search.next_seed());
+        let system = self.system.as_ref();
+        let seed = search.next_seed();
         let mut plan = space.draw(seed, &self.harness.registry, system);
         // One such cluster fills the machine.
         if self.varies_writers && is_saturated(&plan) && *self.saturated.get_or_insert(seed) != seed {
@@ -349,7 +350,9 @@ mod tests {
         let mut plan = Plan::new("raft", Environment::Local);
         let cluster = |plan: &Plan| (plan.nodes, plan.rate as u32, plan.options.clone(), plan.time_limit);
         assert_eq!(distinct(&plans(&plan, &[], None), cluster), [cluster(&plan)]);
-        (plan.nodes, plan.rate, plan.time_limit) = (7, 30.0, Nanos::secs(4));
+        plan.nodes = 7;
+        plan.rate = 30.0;
+        plan.time_limit = Nanos::secs(4);
         plan.options.insert("snapshot-every".into(), "7".into());
         assert_eq!(distinct(&plans(&plan, &Varied::ALL, None), cluster), [cluster(&plan)]);
     }
@@ -374,7 +377,8 @@ mod tests {
             [None, Some("1s".into())]
         );
         let waits_for_vote = |plan: &&Plan| plan.trigger_conditions().iter().any(|it| it.to_string() == "vote");
-        let (plan, registry) = (plans.iter().find(waits_for_vote).unwrap(), crate::Registry::new());
+        let plan = plans.iter().find(waits_for_vote).unwrap();
+        let registry = crate::Registry::new();
         let plan = plan;
         let patterns =
             crate::plans::fault_inputs::fault_trigger_log_patterns(plan, &*registry.system_of(plan).unwrap());

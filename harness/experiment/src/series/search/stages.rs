@@ -146,7 +146,8 @@ fn explore_hosts<'a>(
         .for_each(|it| it.announce(&hosts, &series.runs));
     series.announce_end(&hosts, shrink_time.filter(|_| options.shrinks));
     let Explored { outcome, cases, leads } = series.execute(Some((&mut hosts, &mut exploring)), sought)?;
-    let (card, proposals) = (exploring.scoring.map(|it| it.card), exploring.proposals);
+    let card = exploring.scoring.map(|it| it.card);
+    let proposals = exploring.proposals;
     let mut conclusion = Conclusion::new(series, wanted, outcome, card, hosts.unconfirmed);
     if wanted.selected.is_some() {
         conclusion.require_all_rows();

@@ -108,7 +108,9 @@ impl<'a> Course<'a> {
             .leader_crash()
             .ok_or("no leader was found outside of the partition")?;
         let elected = self.failover().ok_or("no host has replaced the leader in time")?;
-        let (mut counts, mut known, mut points) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        let mut counts = BTreeMap::new();
+        let mut known = BTreeSet::new();
+        let mut points = Vec::new();
         for (time, host, call) in calls
             .iter()
             .filter(|(time, ..)| (crashed + ARMING..self.end).contains(time))

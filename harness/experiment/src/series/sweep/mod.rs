@@ -96,7 +96,8 @@ fn prepare(registry: &Registry, plan: &Plan, options: &SweepOptions) -> Result<(
         return Err(Error::usage_error("a sweep tests one version: remove upgrade-to"));
     }
     let mut plan = plan;
-    (plan.script, plan.faults.kinds) = (Vec::new(), Vec::new());
+    plan.script = Vec::new();
+    plan.faults.kinds = Vec::new();
     plan.hosts.record_calls.clear();
     // Among three members, each one decides the election.
     if plan.nodes == 0 && registry.protocol(&plan.system).is_some() {

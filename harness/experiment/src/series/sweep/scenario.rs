@@ -88,10 +88,8 @@ impl Scenario {
         let names = |is_wanted: fn(&HostSpec) -> bool| {
             Vec::from_iter(header.hosts.iter().filter(|host| is_wanted(host)).map(|host| host.name))
         };
-        let (candidates, replicas) = (
-            names(|host| host.role == HostRole::Candidate),
-            names(HostSpec::is_replica),
-        );
+        let candidates = names(|host| host.role == HostRole::Candidate);
+        let replicas = names(HostSpec::is_replica);
         let (electors, server, flag) = match candidates.is_empty() {
             true => (replicas, None, "--nodes"),
             false => (candidates, replicas.first().copied(), "--candidates"),
@@ -99,7 +97,8 @@ impl Scenario {
         if electors.len() < 2 {
             return Err(format!("a sweep needs a host that replaces the leader: use {flag} 3"));
         }
-        let (unit, minority) = (header.failure_timeout().max(MIN_UNIT), (electors.len() - 1) / 2);
+        let unit = header.failure_timeout().max(MIN_UNIT);
+        let minority = (electors.len() - 1) / 2;
         let scenario = |lagging: &[Name]| Scenario {
             crash,
             unit,
@@ -152,7 +151,8 @@ impl Scenario {
 
     /// Returns the plan with a crash at `point`. It waits `reach` for the call, and `recovery` after the restart.
     pub fn trial(&self, base: &Plan, role: SweepRole, point: &Point, reach: Nanos, recovery: Nanos) -> Plan {
-        let (start, rest) = (self.unit * LEADER_CRASH, reach + self.unit + recovery);
+        let start = self.unit * LEADER_CRASH;
+        let rest = reach + self.unit + recovery;
         let is_lagging = role == SweepRole::Lagging;
         let mut plan = self.failover(base, rest, is_lagging.then_some(Condition::Event(Trigger::Restarted)));
         let at_point = |lasting| ScheduledFault {
@@ -183,7 +183,8 @@ impl Scenario {
 
     /// The run continues for `rest` after the crash of the leader, which returns at the event `until`.
     fn failover(&self, base: &Plan, rest: Nanos, until: Option<Condition>) -> Plan {
-        let (isolated, start) = (self.unit * ISOLATION, self.unit * LEADER_CRASH);
+        let isolated = self.unit * ISOLATION;
+        let start = self.unit * LEADER_CRASH;
         // The partition ends after the point is armed.
         let partition = ScheduledFault {
             shape: Some(PartitionShape::IsolateOne),

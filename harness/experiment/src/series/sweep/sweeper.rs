@@ -40,7 +40,8 @@ pub struct Sweeper<'a> {
 impl<'a> Sweeper<'a> {
     pub fn new(harness: &'a Harness, plan: &'a Plan, options: &'a SweepOptions) -> Result<Sweeper<'a>, Error> {
         let runs = RunExecutor::new(harness, plan, options.jobs, &options.fail_on)?;
-        let (started, seed) = (run_store::format_timestamp(SystemTime::now()), plan.seed.unwrap_or(0));
+        let started = run_store::format_timestamp(SystemTime::now());
+        let seed = plan.seed.unwrap_or(0);
         let jobs = runs.jobs;
         harness.report(Progress::SweepStarted { plan, jobs });
         Ok(Sweeper {
@@ -63,7 +64,9 @@ impl<'a> Sweeper<'a> {
 
     /// Records an election and lists its points. Returns the scenario that has worked, and the time of its election.
     pub fn record(&mut self, scenarios: Vec<Scenario>) -> Result<Option<(Scenario, Nanos)>, Error> {
-        let (mut scenarios, mut has_waited_for_writes, mut failures) = (VecDeque::from(scenarios), false, 0);
+        let mut scenarios = VecDeque::from(scenarios);
+        let mut has_waited_for_writes = false;
+        let mut failures = 0;
         while let Some(scenario) = scenarios.pop_front() {
             let plan = scenario.recording(self.plan);
             self.runs.harness.report(Progress::Recording {
@@ -109,7 +112,8 @@ impl<'a> Sweeper<'a> {
 
     /// Executes the trials. A point that needs another trial goes to the end of the queue.
     pub fn try_points(&mut self, scenario: &Scenario, election: Nanos) -> Result<(), Error> {
-        let (mut queue, failed_before) = (order_of_trials(&self.outcome.points), self.outcome.failed_runs);
+        let mut queue = order_of_trials(&self.outcome.points);
+        let failed_before = self.outcome.failed_runs;
         while !queue.is_empty() && !self.runs.was_interrupted() && !self.is_late() {
             let is_broken = self.outcome.failed_runs - failed_before >= MAX_EARLY_FAILURES
                 && (self.outcome.points.iter()).all(|point| point.status <= PointStatus::Failed);
@@ -208,7 +212,8 @@ impl<'a> Sweeper<'a> {
         findings.dedup_by_key(|case| case.kind.clone());
         outcome.findings = findings;
         outcome.covered = (outcome.points.iter().filter(|it| it.status == PointStatus::Covered)).count();
-        (outcome.seconds, outcome.interrupted) = (self.began.elapsed().as_secs_f64(), self.runs.was_interrupted());
+        outcome.seconds = self.began.elapsed().as_secs_f64();
+        outcome.interrupted = self.runs.was_interrupted();
         if !self.options.only_lists {
             outcome.save_error = save_json(&self.file, outcome).err();
         }
@@ -267,7 +272,8 @@ fn trial(scenario: &Scenario, base: &Plan, point: &SweepPoint, election: Nanos) 
 /// Adds the result of a trial to its point. A failed run has no course. Returns whether the run has covered the point.
 pub fn add_trial(point: &mut SweepPoint, course: Option<&Course>, validity: Validity, findings: &[Finding]) -> bool {
     let status = course.map_or(PointStatus::Failed, |course| course.status(point.role));
-    (point.runs, point.status) = (point.runs + 1, point.status.max(status));
+    point.runs = point.runs + 1;
+    point.status = point.status.max(status);
     if status != PointStatus::Covered {
         return false;
     }
@@ -300,7 +306,8 @@ pub fn needs_trial(point: &SweepPoint, fail_on: &FailOn) -> bool {
 /// Elections differ, so single points without a result are expected, as unknown runs are in a search.
 pub fn exit_code_of(outcome: &SweepOutcome, options: &SweepOptions) -> u8 {
     let has_result = |point: &&SweepPoint| options.only_lists || point.is_judged();
-    let (judged, all) = (outcome.points.iter().filter(has_result).count(), outcome.points.len());
+    let judged = outcome.points.iter().filter(has_result).count();
+    let all = outcome.points.len();
     let is_unknown = options.fail_on.lacks_verdicts(judged as u64, all as u64);
     let results = exit_code::results_of_series(outcome.findings.iter().map(|it| it.kind.severity), is_unknown);
     (options.fail_on).exit_code_of_work(&results, outcome.interrupted, outcome.first_failure.is_some())

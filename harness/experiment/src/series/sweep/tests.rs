@@ -45,11 +45,10 @@ fn history(steps: &[&str]) -> Vec<Event> {
             action: Action::Start { hosts: vec![host] },
             proofs: vec![Proof::new(host, proof)],
         };
-        let (kill, point) = (
-            |proof| step(index as u32, FaultKind::Kill, proof),
-            |proof| step(99, FaultKind::Point, proof),
-        );
-        let (when, line) = (Condition::Event(Trigger::Point), String::new());
+        let kill = |proof| step(index as u32, FaultKind::Kill, proof);
+        let point = |proof| step(99, FaultKind::Point, proof);
+        let when = Condition::Event(Trigger::Point);
+        let line = String::new();
         let elected = format!(r#"{{"f": "elected", "value": {{"host": "{host}", "reign": 1}}}}"#);
         let (kind, body) = match what {
             "kill" => (Kind::Ok, Body::Fault(kill("dead"))),
@@ -123,7 +122,8 @@ fn the_nemesis_accepts_the_scripts_for_each_size() {
         for scenario in scenarios {
             assert!(scenario.lagging.len() * 2 < nodes as usize);
             let roles = (1..=nodes).filter_map(|n| scenario.role_of(name(&format!("n{n}")), name("none")));
-            let (point, wait) = (call("connect on port 1"), Nanos::secs(1));
+            let point = call("connect on port 1");
+            let wait = Nanos::secs(1);
             let trials = roles.map(|role| scenario.trial(&plan, role, &point, wait, wait));
             for plan in trials.chain([scenario.recording(&plan)]) {
                 harness.prepare(&plan, Default::default()).unwrap();
@@ -229,8 +229,10 @@ fn a_point_is_tried_again_until_it_has_a_verdict() {
     assert_eq!((idle.runs, idle.had_writes, idle.recovered), (3, false, false));
 
     let code = |points: &[SweepPoint], fail_on: &[FailingResult]| {
-        let (mut outcome, mut options) = (SweepOutcome::default(), SweepOptions::default());
-        (outcome.points, options.fail_on) = (points.to_vec(), FailOn(fail_on.to_vec()));
+        let mut outcome = SweepOutcome::default();
+        let mut options = SweepOptions::default();
+        outcome.points = points.to_vec();
+        options.fail_on = FailOn(fail_on.to_vec());
         exit_code_of(&outcome, &options)
     };
     assert_eq!([code(&points, &[]), code(&points[2..], &[]), code(&[], &[])], [0, 3, 3]);

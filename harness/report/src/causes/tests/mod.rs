@@ -64,7 +64,8 @@ impl Story {
 
     /// Adds a reign. One that ends before the run does has a step-down.
     fn leads(self, host: &str, from: f64, to: f64) -> Story {
-        let (client, reign) = (json!(self.events.len()), self.events.len());
+        let client = json!(self.events.len());
+        let reign = self.events.len();
         let answer = json!({"host": host, "answer": {"role": "leader", "reign": reign}});
         let story = (self.says(from, host, "elected", json!({"reign": reign})))
             .event(to - 0.02, client.clone(), "invoke", "observe", json!({"host": host}))
@@ -138,7 +139,8 @@ impl Story {
         let header: Header = serde_json::from_value(header).unwrap();
         self.events.sort_by(|a, b| a.0.total_cmp(&b.0));
         let event = |(index, (time, mut event)): (usize, (f64, Value))| {
-            (event["index"], event["time"]) = (json!(index), json!(at(time)));
+            event["index"] = json!(index);
+            event["time"] = json!(at(time));
             serde_json::from_str(&event.to_string()).unwrap()
         };
         let events: Vec<Event> = self.events.into_iter().enumerate().map(event).collect();
@@ -185,7 +187,8 @@ fn named(stories: impl IntoIterator<Item = Story>) -> String {
 #[test]
 fn a_sketch_shows_servers_that_lead_and_can_lose_its_setup() {
     let mut story = story().leads("c1", 1.0, 5.0).leads("c2", 7.0, 30.0);
-    (story.servers, story.role) = (Vec::new(), "server");
+    story.servers = Vec::new();
+    story.role = "server";
     let mut sketch = story.fault(act("pause", "c3"), 20.0, 25.0).read().sketch.unwrap();
     sketch.cut_setup();
     let lanes = json!([{"host": "c1"}, {"host": "c2", "leads": [[0.0, 11.0]]}, {"host": "c3"}]);

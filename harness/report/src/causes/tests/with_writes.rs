@@ -8,7 +8,8 @@ impl Story {
     fn wrote(self, host: &str, token: Option<u64>, seconds: impl IntoIterator<Item = u32>) -> Story {
         seconds.into_iter().map(f64::from).fold(self, |story, time| {
             let mut write = json!({"kind": "SET", "protocol": "redis", "outcome": "ok", "token": token});
-            (write["sent"], write["ended"]) = (json!(at(time)), json!(at(time)));
+            write["sent"] = json!(at(time));
+            write["ended"] = json!(at(time));
             story.says(time, host, "wrote", write)
         })
     }
@@ -17,7 +18,8 @@ impl Story {
     fn misordered(self, severity: Severity) -> Story {
         let mut story = self.shows(Guarantee::OrderedEffects, &["c1", "c2"], 8.0, 11.0);
         let evidence = [8.0, 11.0].map(|time| story.events.iter().filter(|it| it.0 < time).count() as u64);
-        (story.anomalies[0].evidence, story.anomalies[0].severity) = (evidence.into(), severity);
+        story.anomalies[0].evidence = evidence.into();
+        story.anomalies[0].severity = severity;
         story
     }
 }

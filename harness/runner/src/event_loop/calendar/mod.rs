@@ -144,7 +144,8 @@ impl Calendar {
     pub fn prolongs_recovery(&mut self, now: Nanos) -> bool {
         if !std::mem::replace(&mut self.has_ended, true) {
             let may_retry = self.shape.skips_waits();
-            (self.passage, self.moved) = (Some(Passage::LastTick { may_retry }), Some(now));
+            self.passage = Some(Passage::LastTick { may_retry });
+            self.moved = Some(now);
             if may_retry {
                 self.depart(Passage::LastTick { may_retry }, now);
             }
@@ -177,7 +178,9 @@ impl Calendar {
             _ => Nanos::ZERO,
         };
         let next = self.ticks.partition_point(|it| it.due <= now + self.uncounted + lead);
-        (self.goal, self.passage, self.moved) = (next.max(self.goal + 1), Some(passage), Some(now));
+        self.goal = next.max(self.goal + 1);
+        self.passage = Some(passage);
+        self.moved = Some(now);
     }
 
     /// Ends the passage if it has reached its destination, and returns it.
@@ -242,7 +245,8 @@ impl Calendar {
 
     /// Returns the next step. Outside of a passage, the run has nothing to do for the time `idle`.
     fn next_skip(&mut self, now: Nanos, idle: Nanos) -> Option<Skip> {
-        let (date, counted) = (now + self.uncounted, self.passage.is_none());
+        let date = now + self.uncounted;
+        let counted = self.passage.is_none();
         let duration = match (self.restart, self.passage) {
             (Some(Restart::Wanted(_)), _) => return None,
             (Some(Restart::Killed(duration)), _) => return Some(Skip { duration, counted }),
@@ -268,7 +272,8 @@ impl Loop<'_> {
 
     /// Begins and ends the passages.
     pub(super) fn advance_calendar(&mut self, now: Nanos) {
-        let (phase, is_ready) = (self.phase(), self.state.hosts_not_ready().is_empty());
+        let phase = self.phase();
+        let is_ready = self.state.hosts_not_ready().is_empty();
         let Some(calendar) = self.active_calendar() else { return };
         calendar.moved = calendar.moved.or(is_ready.then_some(now));
         match calendar.arrive(now) {
@@ -302,7 +307,8 @@ impl Loop<'_> {
             && date <= time + calendar.uncounted
         {
             calendar.steps.pop_first();
-            let (at, event) = (date - calendar.uncounted, calendar.ticks[tick].event(step));
+            let at = date - calendar.uncounted;
+            let event = calendar.ticks[tick].event(step);
             self.record_for_all(at, UnsolicitedEvent::Tick(event));
         }
     }
@@ -327,8 +333,11 @@ impl Loop<'_> {
         };
         if let Some(Restart::Wanted(step)) = calendar.restart {
             calendar.restart = Some(Restart::Killed(step));
-            let (hosts, unsynced) = (calendar.workers.clone(), UnsyncedWrites::Kept);
-            return self.restart_workers(&Action::Kill { hosts, unsynced });
+            let hosts = calendar.workers.clone();
+            return self.restart_workers(&Action::Kill {
+                hosts,
+                unsynced: UnsyncedWrites::Kept,
+            });
         }
         let Some(skip) = calendar.next_skip(now, idle_until - now) else {
             return;

@@ -124,7 +124,8 @@ impl Stride {
             .tasks
             .iter()
             .any(|((host, _), end)| date < *end && workers.contains(host));
-        let (room, quiet) = (self.room(date).min(wanted.duration), self.quiet_time(date));
+        let room = self.room(date).min(wanted.duration);
+        let quiet = self.quiet_time(date);
         let is_renewing = quiet < MAX_WALK && self.last_renewal.is_some_and(|last| date < last + self.timeout);
         let part = |divisor| Nanos(self.timeout.0 / divisor);
         let longest = match (self.has_lease, wanted.counted) {
@@ -157,7 +158,9 @@ mod tests {
             }],
         );
         stride.has_lease = has_lease;
-        let (mut date, mut steps, duration) = (Nanos::secs(2), Vec::new(), Nanos::MAX);
+        let mut date = Nanos::secs(2);
+        let mut steps = Vec::new();
+        let duration = Nanos::MAX;
         while let Some(skip) = stride.next(date, Skip { duration, counted }, &[]) {
             date += skip.duration;
             steps.push(skip.duration);
@@ -178,13 +181,20 @@ mod tests {
         let mut plan = Plan::new("candidate", Environment::Local);
         plan.deploy.failure_timeout = Some(Nanos::secs(40));
         let skips = |healed| {
-            let (mut stride, host) = (Stride::new(&plan, &[]), "c1".parse().unwrap());
+            let mut stride = Stride::new(&plan, &[]);
+            let host = "c1".parse().unwrap();
             stride.stops.insert(DAY);
             stride.tasks.insert((host, Task::Job), TASK_TIME);
             stride.resume_jobs(healed);
-            let (duration, counted) = (Nanos::MAX, true);
             stride
-                .next(healed + Nanos::secs(30), Skip { duration, counted }, &[host])
+                .next(
+                    healed + Nanos::secs(30),
+                    Skip {
+                        duration: Nanos::MAX,
+                        counted: true,
+                    },
+                    &[host],
+                )
                 .is_some()
         };
         assert_eq!([120, 1800].map(Nanos::secs).map(skips), [false, true]);

@@ -145,7 +145,8 @@ impl Redis {
     }
 
     fn check_role(&mut self, role: &Value) -> Result<(), Failure> {
-        let (role, mut memory) = (list(role), self.memory.borrow_mut());
+        let role = list(role);
+        let mut memory = self.memory.borrow_mut();
         if role.first().and_then(bytes) != Some(b"master") {
             memory.has_been_replica = true;
             return Err(refused("the server is a replica"));
@@ -176,7 +177,8 @@ impl Redis {
             .filter(|name| self.scope.names_lock(&String::from_utf8_lossy(name)))
             .take(NARROW_KEYS)
         {
-            let (left, kind) = (cmd("PTTL").arg(name).clone(), cmd("TYPE").arg(name).clone());
+            let left = cmd("PTTL").arg(name).clone();
+            let kind = cmd("TYPE").arg(name).clone();
             if matches!(self.session.send(&left).await?, Value::Int(0..)) {
                 let is_hash = bytes(&self.session.send(&kind).await?) == Some(b"hash");
                 if let Some(key) = self
@@ -200,10 +202,8 @@ impl Redis {
 
     /// Returns the keys for the next reading, and whether each is a hash.
     fn due_keys(&self) -> Vec<(KeyName, bool)> {
-        let (memory, now) = (
-            self.memory.borrow(),
-            self.clock.0 + self.clock.1.elapsed().as_millis() as i64,
-        );
+        let memory = self.memory.borrow();
+        let now = self.clock.0 + self.clock.1.elapsed().as_millis() as i64;
         let mut keys = Vec::from_iter(&memory.model.keys);
         if self.monitor.is_some() {
             keys.retain(|(_, key)| key.needs_reading(now) || key.is_held());
@@ -220,7 +220,8 @@ impl Redis {
         if self.load.0.elapsed() >= Duration::from_secs(1) {
             self.load = (Instant::now(), 0, 0);
         }
-        (self.load.1, self.load.2) = (self.load.1 + commands, self.load.2 + changes);
+        self.load.1 = self.load.1 + commands;
+        self.load.2 = self.load.2 + changes;
         if self.monitor.is_none() || (self.load.1 <= MAX_COMMANDS && self.load.2 <= MAX_CHANGES) {
             return Ok(());
         }
@@ -277,7 +278,8 @@ impl Redis {
     }
 
     async fn read_keys(&mut self) -> Result<Vec<LockEvent>, Failure> {
-        let (keys, mut commands) = (self.due_keys(), redis::pipe());
+        let keys = self.due_keys();
+        let mut commands = redis::pipe();
         commands
             .cmd("MULTI")
             .cmd("ECHO")
@@ -324,7 +326,8 @@ impl Redis {
         }
         self.ask(redis::pipe().cmd("SELECT").arg(database).cmd("WATCH").arg(name))
             .await?;
-        let (mut reading, mut deletion) = (redis::pipe(), redis::pipe());
+        let mut reading = redis::pipe();
+        let mut deletion = redis::pipe();
         add_reading(&mut reading, name, *is_hash);
         deletion.cmd("MULTI");
         if let [left, found] = self.session.send_all(&reading).await?.as_slice()

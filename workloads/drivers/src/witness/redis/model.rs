@@ -238,7 +238,8 @@ impl Key {
         if expiry.is_some_and(|expiry| expiry <= origin.time) {
             return self.note(LockChange::Released, &lock, origin);
         }
-        (lock.content.expiry, lock.holder) = (expiry, lock.holder.or(origin.sender));
+        lock.content.expiry = expiry;
+        lock.holder = lock.holder.or(origin.sender);
         self.note(LockChange::Renewed, &lock, origin);
     }
 
@@ -294,7 +295,9 @@ impl Model {
     /// Forgets the states, and keeps the names and the senders.
     pub fn forget_locks(&mut self) {
         for key in self.keys.values_mut() {
-            (key.lock, key.confirmed, key.read_at) = (None, None, None);
+            key.lock = None;
+            key.confirmed = None;
+            key.read_at = None;
             key.changes.clear();
             key.askers.clear();
         }
@@ -339,7 +342,8 @@ impl Model {
             return;
         }
         self.count += 1;
-        (self.new_field, self.checked) = (None, None);
+        self.new_field = None;
+        self.checked = None;
         self.origin.sender = (scope.host_of)(command.client);
         self.origin.transaction = self.transactions.get(command.client).copied().unwrap_or(self.count);
         match command.words[0].as_slice() {
@@ -351,12 +355,14 @@ impl Model {
 
     pub fn apply(&mut self, command: &Command, scope: &Scope) {
         self.begin(command, scope);
-        let (origin, verb, arguments) = (self.origin, command.words[0].as_slice(), &command.words[1..]);
+        let origin = self.origin;
+        let verb = command.words[0].as_slice();
+        let arguments = &command.words[1..];
         if matches!(verb, b"flushall" | b"flushdb" | b"swapdb") {
-            return self
-                .keys
-                .values_mut()
-                .for_each(|key| (key.is_touched, key.is_obscure) = (true, true));
+            return self.keys.values_mut().for_each(|key| {
+                key.is_touched = true;
+                key.is_obscure = true;
+            });
         }
         let mut names = arguments.iter().map(|name| (command.database, name.clone()));
         if matches!(verb, b"del" | b"unlink" | b"getdel") {
@@ -384,7 +390,8 @@ impl Model {
             }
         }
         let Some(name) = names.next() else { return };
-        let (is_in_script, until) = (command.client == "lua", expiry(verb, arguments.get(1), origin.time));
+        let is_in_script = command.client == "lua";
+        let until = expiry(verb, arguments.get(1), origin.time);
         if let Some(key) = self.keys.get_mut(&name) {
             key.advance(origin.time);
             key.is_obscure |= !matches!(
@@ -411,7 +418,8 @@ impl Model {
     }
 
     fn set(&mut self, name: &KeyName, value: &[u8], options: &[Vec<u8>], is_in_script: bool, scope: &Scope) {
-        let (origin, saw_all_commands) = (self.origin, self.saw_all_commands);
+        let origin = self.origin;
+        let saw_all_commands = self.saw_all_commands;
         let has = |option: &[u8]| options.iter().any(|word| word.eq_ignore_ascii_case(option));
         let expiry = (options.windows(2)).find_map(|pair| expiry(&pair[0], pair.get(1), origin.time));
         let is_exclusive = has(b"nx") || (is_in_script && expiry.is_some());
@@ -420,7 +428,8 @@ impl Model {
         let Some(key) = is_wanted.then(|| self.follow(name, scope)).flatten() else {
             return;
         };
-        (key.is_touched, key.is_hash) = (true, false);
+        key.is_touched = true;
+        key.is_hash = false;
         key.is_exclusive |= is_exclusive;
         if has(b"nx") {
             key.note_demand(origin.sender, Demand::Blocked);
@@ -459,7 +468,9 @@ impl Model {
         key.is_rewritten |= field.is_some() && key.is_held();
         match field.filter(|_| !key.is_held()) {
             Some((_, value)) => {
-                (key.is_touched, key.is_hash, key.is_exclusive) = (true, true, true);
+                key.is_touched = true;
+                key.is_hash = true;
+                key.is_exclusive = true;
                 key.write(value.clone(), expiry, origin);
                 self.note_sender(value);
             }
@@ -510,7 +521,9 @@ impl Model {
         }
         let unseen = key.read_at.replace(now).filter(|_| !is_certain);
         key.held_at = if key.is_held() { now } else { key.held_at };
-        (key.confirmed, key.is_touched, key.is_doubtful) = (key.lock.clone(), false, false);
+        key.confirmed = key.lock.clone();
+        key.is_touched = false;
+        key.is_doubtful = false;
         key.is_obscure = false;
         let aged = |change: Change| LockEvent {
             age: millis(now - unseen.unwrap_or(change.time).min(change.time)),

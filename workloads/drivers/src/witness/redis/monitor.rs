@@ -75,10 +75,10 @@ impl Monitor {
         if url.tls == Tls::Required {
             stream = crate::tls::start(stream, url.host(0), url.trust()).await?;
         }
-        let (stream, line) = (BufReader::new(stream), Vec::new());
+        let stream = BufReader::new(stream);
         let mut monitor = Monitor {
             stream,
-            line,
+            line: Vec::new(),
             length: 0,
         };
         if let Some(password) = &url.password {
@@ -104,7 +104,8 @@ impl Monitor {
             let Some(part) = arrived.split_inclusive(|byte| *byte == b'\n').next() else {
                 return Err(Failure::Unknown("the server has closed the connection".into()));
             };
-            let (bytes, is_complete) = (part.len(), part.ends_with(b"\n"));
+            let bytes = part.len();
+            let is_complete = part.ends_with(b"\n");
             self.line
                 .extend_from_slice(&part[..bytes.min(MAX_LINE - self.line.len())]);
             self.stream.consume(bytes);

@@ -12,7 +12,8 @@ fn run(script: &str, prefix: Option<&str>) -> (Vec<LockEvent>, Model) {
         },
         host_of: Rc::new(|text| text.starts_with('c').then(|| text.parse().ok())?),
     };
-    let (mut model, mut events) = (Model::default(), Vec::new());
+    let mut model = Model::default();
+    let mut events = Vec::new();
     model.saw_all_commands = script.starts_with("0 ");
     for line in script.replace("TOKEN", TOKEN).split(';') {
         let words = Vec::from_iter(line.split_whitespace());
@@ -24,7 +25,8 @@ fn run(script: &str, prefix: Option<&str>) -> (Vec<LockEvent>, Model) {
             });
             events.extend(model.confirm(&(0, b"k".into()), found, time, &scope));
         } else {
-            let (seconds, quoted) = (time as f64 / 1e3, words[2..].join("\" \""));
+            let seconds = time as f64 / 1e3;
+            let quoted = words[2..].join("\" \"");
             let line = format!("+{seconds:.3}500 [0 {}] \"{quoted}\"\r\n", words[1]);
             model.apply(&Command::parse(line.as_bytes()).unwrap(), &scope);
         }

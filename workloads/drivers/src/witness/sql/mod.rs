@@ -252,9 +252,11 @@ impl<S: Sql> Database<S> {
             Dialect::Postgres => "ORDER BY table_schema <> current_schema(), 1",
             Dialect::MySql => "AND (DATABASE() IS NULL OR HEX(table_schema) = HEX(DATABASE())) ORDER BY 1",
         };
-        let (found, dialect) = (self.rows(&format!("{list} ('{names}') {own}")).await?, self.dialect);
+        let found = self.rows(&format!("{list} ('{names}') {own}")).await?;
+        let dialect = self.dialect;
         let leases = |row: &Row| {
-            let (schema, name) = (column(row, 0)?, column(row, 1)?);
+            let schema = column(row, 0)?;
+            let name = column(row, 1)?;
             let table = TABLES
                 .table
                 .iter()
@@ -329,7 +331,8 @@ impl<S: Sql> Database<S> {
 
 /// Returns `None` if the row has no holder, or has expired.
 fn lease(row: &Row, label: &str, scope: &Scope) -> Option<Lock> {
-    let (key, holder) = (column(row, 0)?, column(row, 1).filter(|holder| !holder.is_empty())?);
+    let key = column(row, 0)?;
+    let holder = column(row, 1).filter(|holder| !holder.is_empty())?;
     let left = match column(row, 2).and_then(|seconds| seconds.parse().ok()) {
         Some(seconds) => Some(Nanos::from(Duration::try_from_secs_f64(f64::min(seconds, 1e9)).ok()?)),
         None => None,
@@ -365,10 +368,8 @@ impl<S: Sql> Listing for Database<S> {
 
     async fn list(&mut self) -> Result<Vec<Lock>, Failure> {
         let began = Instant::now();
-        let (searched, older) = (
-            self.searched,
-            Vec::from_iter(self.tables.iter().map(|it| it.path.clone())),
-        );
+        let searched = self.searched;
+        let older = Vec::from_iter(self.tables.iter().map(|it| it.path.clone()));
         if self.rounds.is_multiple_of(TABLE_ROUNDS) {
             self.searched = Instant::now();
             self.tables = self.find_tables().await?;

@@ -34,7 +34,10 @@ impl Zones {
         let mut old = std::mem::take(&mut self.0);
         let corrected = |row: &Row| {
             let seconds = |index| column(row, index)?.parse::<f64>().ok();
-            let (key, left, ahead, start) = (column(row, 0)?, seconds(2)?, seconds(3)?, column(row, 4)?);
+            let key = column(row, 0)?;
+            let left = seconds(2)?;
+            let ahead = seconds(3)?;
+            let start = column(row, 4)?;
             let length = ((left - ahead) * 1e3) as i64;
             let zone = (ahead / STEP).round() * STEP;
             let is_now = !is_first && zone.abs() <= MAX_OFFSET && (ahead - zone).abs() < TOLERANCE;

@@ -39,7 +39,8 @@ fn exact_build(file: &str) -> String {
 
 fn install(job: &Job, folder: &Path) -> Result<()> {
     let builds = Vec::from_iter(job.pinned_hashes()?.keys().map(|file| exact_build(file)));
-    let (unpacked, root) = (job.work.join("unpacked"), job.work.join("root"));
+    let unpacked = job.work.join("unpacked");
+    let root = job.work.join("root");
     for file in job.obtain(job.work, "conda-forge", || download(job, &builds))? {
         job.run(
             job.command("micromamba")

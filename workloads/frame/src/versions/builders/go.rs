@@ -50,7 +50,8 @@ fn write_module(job: &Job) -> Result<PathBuf> {
 }
 
 fn pin(job: &Job, locks: &Path) -> Result<()> {
-    let (program, module) = (job.program, write_module(job)?);
+    let program = job.program;
+    let module = write_module(job)?;
     write(
         &module.join("go.mod"),
         format!("module splitbrain/{}\n\ngo 1.26.0\n", program.name),

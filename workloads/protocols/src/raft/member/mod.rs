@@ -91,7 +91,8 @@ impl Member {
         let Request { id, op } = request;
         match op {
             Op::Observe => {
-                let (role, epoch) = (self.raft.role(), Epoch(self.raft.term()));
+                let role = self.raft.role();
+                let epoch = Epoch(self.raft.term());
                 let status = self.leadership.status(role, epoch, self.raft.leader());
                 out.push(Output::from_outcome(id, Outcome::Ok(Answer::Status(status))));
             }

@@ -227,11 +227,10 @@ fn the_error_of_a_corrupt_record_contains_its_number() {
 #[test]
 fn a_corrupt_message_is_ignored() {
     let mut bench = Bench::new(config(3), Vec::new());
-    let (last_index, last_term, transfer) = (0, 0, false);
     let body = Body::RequestVote {
-        last_index,
-        last_term,
-        transfer,
+        last_index: 0,
+        last_term: 0,
+        transfer: false,
     };
     let good = codec::encode(&Message { term: 1, body });
     let from = name(2);
@@ -256,11 +255,10 @@ fn a_resignation_completes_when_another_member_campaigns() {
     assert!(bench.emitted().is_empty());
     let (to, message) = &bench.messages[0];
     assert_eq!((*to, &message.body), (name(2), &Body::TimeoutNow));
-    let (last_index, last_term, transfer) = (1, 1, true);
     let body = Body::RequestVote {
-        last_index,
-        last_term,
-        transfer,
+        last_index: 1,
+        last_term: 1,
+        transfer: true,
     };
     bench.receive(2, 2, body);
     assert_eq!(bench.emitted(), [DEPOSED, r#"{"id":1,"ok":{}}"#]);

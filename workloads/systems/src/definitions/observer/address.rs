@@ -63,10 +63,15 @@ fn added(all: &[Assigned], own: IpAddr) -> BTreeSet<IpAddr> {
 /// Reports each added address that this host gets or loses, so that `init` can find one that moves.
 pub(super) async fn survey(settings: &ObserverSettings, leadership: &Leadership) -> Result<()> {
     let report = |address, value: &str| {
-        let (url, place, value) = (probe::ADDRESSES.into(), probe::place_of(address), value.into());
-        leadership.report_observation(Observation::Field { url, place, value });
+        let place = probe::place_of(address);
+        leadership.report_observation(Observation::Field {
+            url: probe::ADDRESSES.into(),
+            place,
+            value: value.into(),
+        });
     };
-    let (own, mut known) = (settings.addresses.0[&settings.host], BTreeSet::new());
+    let own = settings.addresses.0[&settings.host];
+    let mut known = BTreeSet::new();
     report(None, "watched");
     loop {
         if let Ok(now) = assigned().map(|all| added(&all, own)) {
@@ -98,10 +103,13 @@ pub(super) async fn watch_as_client(
     };
     let socket = UdpSocket::bind((any, GATE_PORT)).await;
     let socket = socket.with_context(|| format!("failed to listen on UDP port {GATE_PORT}"))?;
-    let (mut ticks, mut datagram) = (interval(INTERVAL), [0; 64]);
+    let mut ticks = interval(INTERVAL);
+    let mut datagram = [0; 64];
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The silence is counted in ticks, because clock faults and pauses can reach this process.
-    let (mut silence, mut reported, mut is_serving) = (Duration::ZERO, None, None);
+    let mut silence = Duration::ZERO;
+    let mut reported = None;
+    let mut is_serving = None;
     loop {
         let by = tokio::select! {
             biased;
@@ -125,7 +133,8 @@ pub(super) async fn watch_as_client(
             _ = ticks.tick() => {
                 // A partition can fail the call.
                 let _ = socket.try_send_to(QUESTION, (address, GATE_PORT).into());
-                (silence, is_serving) = (silence + INTERVAL, None);
+                silence = silence + INTERVAL;
+                is_serving = None;
                 if silence < Duration::from(splitbrain_core::event::SILENCE) {
                     continue;
                 }

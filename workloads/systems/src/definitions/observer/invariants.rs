@@ -76,7 +76,8 @@ async fn select(query: &str, database: Option<&str>, port: u16, settings: &Obser
         }
     }));
     let variables = Variables::read(&logins, &Wait::new(LIMIT)).await.unwrap_or_default();
-    let (query, mut refusal) = (query.trim().trim_end_matches(';'), None);
+    let query = query.trim().trim_end_matches(';');
+    let mut refusal = None;
     for ip in [Ipv4Addr::LOCALHOST.into(), settings.addresses.0[&settings.host]] {
         let address = format!("{ip}:{port}");
         for login in logins

@@ -78,7 +78,8 @@ impl Leadership {
         }
         self.lead(Epoch::NONE);
         self.key_reigns.update(|reigns| reigns + 1);
-        let (key, reign) = (key.to_string(), Reign(self.key_reigns.get()));
+        let key = key.to_string();
+        let reign = Reign(self.key_reigns.get());
         let previous = self.keys.borrow_mut().insert(key.clone(), (epoch, reign));
         let ended = previous.map(|previous| (key.clone(), previous));
         self.end_key_reigns(ended, &format!("elected again in epoch {epoch}"));

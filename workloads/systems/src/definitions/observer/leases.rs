@@ -42,7 +42,8 @@ impl LeaseWatch {
         let records: BTreeMap<_, _> = entries.iter().map(record).collect::<Result<_, String>>()?;
         let first = self.first.get_or_insert_with(|| records.clone());
         let is_held = |(key, _): &(String, Page)| {
-            let (record, last) = (&records[key], self.last.get(key));
+            let record = &records[key];
+            let last = self.last.get(key);
             let is_held =
                 first.get(key) != Some(record) && host_named_in(&record.holder, &self.words) == Some(self.host);
             if is_held && last.is_some_and(|last| (&record.holder, &record.acquired) != (&last.holder, &last.acquired))

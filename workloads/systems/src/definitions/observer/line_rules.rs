@@ -207,7 +207,8 @@ impl LineRules {
         if signals == LineSignals::default() && !is_job {
             return self.compare(line, leadership);
         } else if signals.is_work {
-            (self.last_work, self.work_lines) = (self.tick, self.work_lines + 1);
+            self.last_work = self.tick;
+            self.work_lines = self.work_lines + 1;
         }
         if let Some(keys) = &mut self.keys {
             return keys.read_line(line, signals, &self.patterns, self.tick, leadership);

@@ -39,7 +39,8 @@ fn of_family(family: i32) -> Option<Listeners> {
     let protocol = SockProtocol::NetlinkSockDiag;
     let netlink = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol).ok()?;
     send(netlink.as_raw_fd(), &request, MsgFlags::empty()).ok()?;
-    let (mut ports, mut buffer) = (BTreeSet::new(), vec![0; 32 << 10]);
+    let mut ports = BTreeSet::new();
+    let mut buffer = vec![0; 32 << 10];
     loop {
         // The kernel queues each part of its answer before the previous call returns.
         let length = recv(netlink.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)
@@ -80,7 +81,8 @@ fn from_tables() -> BTreeSet<u16> {
 /// Reads one row of `/proc/net/tcp`. The state 0A is LISTEN.
 fn listening_port(row: &str) -> Option<u16> {
     let mut columns = row.split_whitespace();
-    let (local, state) = (columns.nth(1)?, columns.nth(1)?);
+    let local = columns.nth(1)?;
+    let state = columns.nth(1)?;
     u16::from_str_radix(local.rsplit_once(':')?.1, 16)
         .ok()
         .filter(|_| state == "0A")

@@ -399,7 +399,8 @@ impl ProgramObserver {
 
     async fn follow_status(&self, mut sampler: Sampler) -> Result<()> {
         loop {
-            let (started, waiting) = (Instant::now(), self.waiting.take());
+            let started = Instant::now();
+            let waiting = self.waiting.take();
             let result = sampler.sample(&self.leadership).await;
             for request in waiting {
                 let _ = request.send(result.clone());

@@ -43,7 +43,8 @@ pub(super) struct WatchedPage {
 
 /// Returns the pages at `address`, or `None` if the port does not speak HTTP there.
 pub(super) async fn find(address: &str, port: u16, settings: &ObserverSettings) -> Result<Option<Vec<WatchedPage>>> {
-    let (mut bodies, mut pages) = (BTreeSet::new(), Vec::new());
+    let mut bodies = BTreeSet::new();
+    let mut pages = Vec::new();
     for path in PATHS {
         let url = format!("http://{address}:{port}{path}");
         let observe = Observe {
@@ -60,11 +61,11 @@ pub(super) async fn find(address: &str, port: u16, settings: &ObserverSettings) 
         // Some servers give the same answer for every path.
         let is_new = bodies.insert((page.status, page.body));
         if (is_new || path == "/leader") && !matches!(page.status, 300..=428 | 501) {
-            let (fields, answered) = (Vec::new(), Instant::now());
+            let answered = Instant::now();
             pages.push(WatchedPage {
                 url,
                 source,
-                fields,
+                fields: Vec::new(),
                 answered,
             });
         }
@@ -92,7 +93,8 @@ impl WatchedPage {
             let general = own.iter().find_map(|(host, name)| with_placeholder(&new, host, name));
             let new = general.unwrap_or(new);
             if new != *value && *changes < MAX_CHANGES {
-                (*value, *changes) = (new, *changes + 1);
+                *value = new;
+                *changes = *changes + 1;
                 leadership.report_observation(Observation::Field {
                     url: self.url.clone(),
                     place: place.clone(),

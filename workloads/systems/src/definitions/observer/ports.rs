@@ -62,7 +62,8 @@ impl<'a> PortSurvey<'a> {
     }
 
     pub async fn run(self) -> Result<()> {
-        let (mut known, mut watched) = (self.foreign.clone(), FuturesUnordered::new());
+        let mut known = self.foreign.clone();
+        let mut watched = FuturesUnordered::new();
         let mut ports = UnitPorts::new(self.units);
         loop {
             let new = ports.take_new().into_iter().filter(|port| known.insert(*port));
@@ -224,7 +225,8 @@ impl<'a> PortSurvey<'a> {
     }
 
     fn report(&self, probe: &Probe, fact: Fact, value: String) {
-        let (url, place) = (probe.url(fact), Selector::default());
+        let url = probe.url(fact);
+        let place = Selector::default();
         if self.facts.borrow_mut().insert(url.clone(), value.clone()).as_ref() != Some(&value) {
             self.leadership
                 .report_observation(Observation::Field { url, place, value });

@@ -126,7 +126,8 @@ impl Sampler {
         let page = self.source.fetch().await?;
         let entries = self.entries(&page)?;
         let held = self.lease.as_mut().map(|lease| lease.read(&entries, leadership));
-        let (held, mut led) = (held.transpose()?, Led::new());
+        let held = held.transpose()?;
+        let mut led = Led::new();
         for (n, (key, entry)) in entries.iter().enumerate() {
             let leads = match &held {
                 Some(held) => held[n],

@@ -76,7 +76,8 @@ async fn collect(mut child: Child, has_printed: &Cell<bool>) -> io::Result<Page>
     let mut stderr = child.stderr.take().expect("the stream is piped");
     // The end of this block closes the pipe, which ends a command that prints too much.
     let body = async {
-        let (mut stdout, mut body) = (stdout.take(MAX_OUTPUT as u64 + 1), Vec::new());
+        let mut stdout = stdout.take(MAX_OUTPUT as u64 + 1);
+        let mut body = Vec::new();
         while stdout.read_buf(&mut body).await? > 0 {
             has_printed.set(true);
         }
@@ -90,7 +91,8 @@ async fn collect(mut child: Child, has_printed: &Cell<bool>) -> io::Result<Page>
     };
     // A command that has ended keeps the id of its group until this wait, so a late kill hits no other process.
     let (body, errors) = tokio::join!(body, errors);
-    let (status, body) = (child.wait().await?, body?);
+    let status = child.wait().await?;
+    let body = body?;
     if body.len() > MAX_OUTPUT {
         return Err(io::Error::other("the command printed more than 64 MB"));
     }

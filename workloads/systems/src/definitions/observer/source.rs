@@ -51,7 +51,8 @@ impl Token {
         match self {
             Token::Text(text) => Ok(text.clone()),
             Token::File(path) => std::fs::read_to_string(path).map_err(|error| {
-                let (path, variable) = (path.display(), Observe::TOKEN_VARIABLE);
+                let path = path.display();
+                let variable = Observe::TOKEN_VARIABLE;
                 format!("the page needs a token, but {path} is unreadable ({error}): set {variable} in the plan")
             }),
         }

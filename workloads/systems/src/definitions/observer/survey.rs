@@ -19,7 +19,8 @@ pub(super) struct LineSurvey {
 
 impl LineSurvey {
     pub fn offer(&mut self, line: &str, leadership: &Leadership) {
-        let (shape, now) = (line_shape(line), Instant::now());
+        let shape = line_shape(line);
+        let now = Instant::now();
         let paid = match self.paid.get(&shape) {
             Some(paid) => now.max(*paid),
             None if shape.is_empty() || self.paid.len() == MAX_SHAPES => return,

@@ -74,7 +74,8 @@ pub fn named_lock_server(keys: &splitbrain_core::witness::Witness) -> Option<Loc
 
 /// Waits until a lock server listens. Returns its kind, its address and its port.
 async fn await_server(settings: &WitnessSettings, own: IpAddr) -> (LockServer, IpAddr, u16, &'static str) {
-    let (named, mut interval) = (named_lock_server(&settings.keys), FIRST_INTERVAL);
+    let named = named_lock_server(&settings.keys);
+    let mut interval = FIRST_INTERVAL;
     let planned = (settings.keys.url.iter()).find_map(|url| {
         let (_, port) = url.split('/').nth(2)?.rsplit('@').next()?.rsplit_once(':')?;
         port.parse().ok()
@@ -105,7 +106,8 @@ fn host_finder(
     server: LockServer,
     has_revoked: Rc<Cell<bool>>,
 ) -> impl Fn(&str) -> Option<Name> + use<> {
-    let (lasting, mut first) = (settings.holders.clone(), settings.holders.clone());
+    let lasting = settings.holders.clone();
+    let mut first = settings.holders.clone();
     // The other servers do not show their clients, and only one of their members learns of a revocation.
     if matches!(server, LockServer::Redis | LockServer::Postgres | LockServer::MySql) {
         first.extend(settings.first_addresses.clone());
@@ -152,7 +154,9 @@ pub(super) async fn run(
         Rc::new(host_finder(settings, server, has_revoked.clone())),
         move |event| writer.write_event(event),
     );
-    (witness.heartbeat, witness.patience) = (settings.heartbeat.map(Duration::from), settings.patience);
-    (witness.reports_demands, witness.has_revoked) = (settings.reports_demands, has_revoked);
+    witness.heartbeat = settings.heartbeat.map(Duration::from);
+    witness.patience = settings.patience;
+    witness.reports_demands = settings.reports_demands;
+    witness.has_revoked = has_revoked;
     match witness.run(revocations).await {}
 }

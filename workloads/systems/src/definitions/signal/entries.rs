@@ -35,7 +35,8 @@ pub(crate) fn entries(selector: &KeySelector, page: &Page) -> Result<Vec<(String
     let lines = page.body.lines().filter(|line| !line.trim().is_empty());
     let bodies: Vec<(String, String)> = match (&selector.each, &selector.label, selector.column) {
         (Some(each), ..) => {
-            let (document, mut found) = (json(page)?, Vec::new());
+            let document = json(page)?;
+            let mut found = Vec::new();
             collect(&document, each, &mut found);
             let entry = |(name, entry): (Option<&String>, &Value)| {
                 let key = match &selector.pointer {

@@ -61,7 +61,8 @@ impl LeaseSet {
             return Ok(Vec::new());
         }
         let mut items = KeySelector::default();
-        (items.each, items.pointer) = (Some("/items".into()), Some("/metadata/name".into()));
+        items.each = Some("/items".into());
+        items.pointer = Some("/metadata/name".into());
         let mut leases = entries(&items, list)?;
         leases.retain(|(name, _)| self.0.is_match(name));
         Ok(leases)

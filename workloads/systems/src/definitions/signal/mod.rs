@@ -84,7 +84,8 @@ pub fn check(observe: &Observe, needs_no_signal: bool) -> Result<(), String> {
         &observe.started,
     ];
     let has_lines = patterns.iter().any(|it| it.is_some());
-    let (pages, lines) = ("url, command or lease", "elected, work or job");
+    let pages = "url, command or lease";
+    let lines = "elected, work or job";
     for (key, is_set, needs, is_met) in [
         (
             "deposed",

@@ -23,7 +23,8 @@ pub fn line_shape(line: &str) -> String {
 /// Returns a number from 1 to 100 that says how much of `wanted` occurs in `found`. Words about leadership add to the
 /// number, because a wrong pattern often has nothing in common with the right line.
 pub fn similarity(wanted: &str, found: &str) -> u8 {
-    let (wanted, found) = (line_shape(&wanted.replace("?P<epoch>", "")), line_shape(found));
+    let wanted = line_shape(&wanted.replace("?P<epoch>", ""));
+    let found = line_shape(found);
     let parts = BTreeSet::from_iter((3..=wanted.len()).map(|end| &wanted[end - 3..end]));
     let shared = parts.iter().filter(|part| found.contains(**part)).count();
     let is_about_election = ELECTION_WORDS.iter().any(|word| found.contains(word));

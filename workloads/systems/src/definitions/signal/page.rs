@@ -74,7 +74,8 @@ impl PageRule {
                 .map(|selector| Compiled::new(key, selector, &expand))
                 .transpose()
         };
-        let (leader, epoch) = (compile("leader", &observe.leader)?, compile("epoch", &observe.epoch)?);
+        let leader = compile("leader", &observe.leader)?;
+        let epoch = compile("epoch", &observe.epoch)?;
         if let Some(Compiled { selector, regex, .. }) = &epoch {
             if selector.status.is_some() || selector.equals.is_some() || selector.same_as.is_some() {
                 return Err("epoch selects a number, so it accepts only pointer, metric and matches".into());

@@ -202,7 +202,8 @@ impl System for RedisLock {
             return Err("redis-lock uses one server: omit --nodes, or choose the system redlock".into());
         }
         options::validate_third_party_plan(plan, &self.manifest())?;
-        let (ttl, timeout) = (ttl(plan)?, self.timeout(plan)?);
+        let ttl = ttl(plan)?;
+        let timeout = self.timeout(plan)?;
         if timeout >= ttl {
             return Err(format!("option timeout = {timeout} must be shorter than ttl = {ttl}"));
         }

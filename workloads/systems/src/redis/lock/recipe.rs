@@ -143,7 +143,8 @@ impl Lock {
     async fn request_all(&self, command: &Cmd) -> Vec<Reply> {
         let mut requests = JoinSet::new();
         for instance in &self.instances {
-            let (instance, command) = (instance.clone(), command.clone());
+            let instance = instance.clone();
+            let command = command.clone();
             requests.spawn_local(async move { parse_reply(instance.request(&command).await) });
         }
         requests.join_all().await
@@ -257,7 +258,8 @@ mod tests {
 
     #[test]
     fn values_are_unique_and_delays_differ() {
-        let (a, b) = (random_value(), random_value());
+        let a = random_value();
+        let b = random_value();
         assert_eq!((a.len(), b.len()), (40, 40));
         assert_ne!(a, b);
         let delays: Vec<_> = (0..50).map(|_| lock(1).delay().as_millis()).collect();

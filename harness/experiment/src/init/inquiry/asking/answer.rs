@@ -148,7 +148,8 @@ pub(super) fn with_work(
     all: &[Activity],
     service_recording: ServiceRecording,
 ) -> Finding {
-    let (track, is_job) = (own.track, matches!(capture, Capture::Job(_)));
+    let track = own.track;
+    let is_job = matches!(capture, Capture::Job(_));
     let fits = |it: &&Signal| {
         (it.rank >= Rank::Stated || it.observe.deposed.is_some()) && belongs_to(it, own, capture, service_recording)
     };
@@ -219,7 +220,9 @@ pub(super) fn with_work(
             .iter()
             .filter_map(|it| failover(own, it))
             .collect();
-        (finding.bug, finding.is_selected, finding.other_locks) = (None, true, Vec::new());
+        finding.bug = None;
+        finding.is_selected = true;
+        finding.other_locks = Vec::new();
     }
     // A fault can miss the replica that schedules the jobs, or the moment in which a job holds its lock.
     let lasting = service_recording.lasting_locks();
@@ -250,7 +253,8 @@ pub(super) fn with_work(
     finding.bug = overlap(own, capture, &signal, service_recording)
         .or(finding.bug)
         .or_else(|| stop(own, service_recording));
-    (finding.proven, finding.has_selected_work) = (vec![signal], true);
+    finding.proven = vec![signal];
+    finding.has_selected_work = true;
     finding
 }
 

@@ -35,10 +35,8 @@ pub(super) struct List {
 impl List {
     /// `signals` are the guesses of the trial, the best one first.
     pub fn new(service: &str, all: &[Activity], signals: &[Signal], service_recording: ServiceRecording) -> List {
-        let (work, elections) = (
-            distinct_work(all, service_recording),
-            elections(all, signals, service_recording),
-        );
+        let work = distinct_work(all, service_recording);
+        let elections = elections(all, signals, service_recording);
         let good = work.iter().take_while(|it| {
             it.twice().is_some() || it.is_turn || (it.behaviour <= Behaviour::Turns && !it.is_locking)
         });
@@ -82,7 +80,8 @@ impl List {
 }
 
 fn distinct_work<'l, 'a>(all: &'l [Activity<'a>], service_recording: ServiceRecording) -> Vec<&'l Activity<'a>> {
-    let (mut listed, mut covered) = (Vec::new(), BTreeSet::new());
+    let mut listed = Vec::new();
+    let mut covered = BTreeSet::new();
     for own in all
         .iter()
         .filter(|it| {
@@ -136,7 +135,8 @@ fn elections(all: &[Activity], signals: &[Signal], service_recording: ServiceRec
         .iter()
         .filter(|it| it.track.is_line && !it.is_error && !it.track.is_variant);
     let lines = lines.filter_map(|it| {
-        let (pattern, rank) = (it.track.regex.as_str(), words::rank_election(it.track.regex.as_str()));
+        let pattern = it.track.regex.as_str();
+        let rank = words::rank_election(it.track.regex.as_str());
         let is_claim_of_several = it.behaviour == Behaviour::Passing && rank >= Rank::Stated;
         (it.behaviour == Behaviour::Once || is_claim_of_several).then(|| Signal::of_lines(pattern.into(), None, rank))
     });

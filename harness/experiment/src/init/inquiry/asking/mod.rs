@@ -175,11 +175,11 @@ impl Asking {
         if ways::have_all_finished(view) {
             return self.course = Course::NoFault;
         }
-        let (waited, tracks) = (view.now() - self.since, &self.tracks);
+        let waited = view.now() - self.since;
         let service_recording = ServiceRecording {
             view,
             episodes: &[],
-            tracks,
+            tracks: &self.tracks,
         };
         let all = ranking::activities(service_recording);
         let mut ongoing = all
@@ -188,7 +188,8 @@ impl Asking {
         let has_writes = all.iter().any(|it| !it.track.is_line);
         let is_busy = all.iter().any(|it| !it.track.is_line && !it.is_locking);
         let is_ripe = |it: &&Activity| {
-            let (span, needed) = (it.last().time - it.samples[0].time, if waited > SLOW { 1 } else { 3 });
+            let span = it.last().time - it.samples[0].time;
+            let needed = if waited > SLOW { 1 } else { 3 };
             let watch = match () {
                 () if !has_writes || !self.user_hints.is_empty() => WATCH,
                 () if is_busy && !it.track.adds() => LONG_WATCH * 2,
@@ -249,7 +250,8 @@ impl Asking {
 
     /// Shows the question after the first failover, and ends the kill.
     fn follow(&mut self, trial: &Trial, view: View, setting: &Setting, steps: &mut Vec<Step>) {
-        let (service_recording, now) = (self.service_recording(trial, view), view.now());
+        let service_recording = self.service_recording(trial, view);
+        let now = view.now();
         let Some(first) = service_recording.episodes.first() else {
             return;
         };
@@ -328,7 +330,8 @@ fn has_failed_over(
     service_recording: ServiceRecording,
     patience: Nanos,
 ) -> bool {
-    let (now, locks) = (service_recording.view.now(), own.locks(service_recording));
+    let now = service_recording.view.now();
+    let locks = own.locks(service_recording);
     if let Some(next) = own.successor(fault) {
         let is_pending =
             |it: &Activity| it.is_convincing() && it.behaviour == Behaviour::Alone && it.last().host == fault.leader;

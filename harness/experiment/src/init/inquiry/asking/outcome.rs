@@ -33,7 +33,8 @@ fn capture(values: Option<&Values>) -> Capture {
 impl Outcome<'_> {
     /// `tried` is what the trial has found.
     pub fn complete(&self, tried: Finding, list: List, user_hints: &[UserHint]) -> Finding {
-        let (told, view) = (&self.setting.told, self.service_recording.view);
+        let told = &self.setting.told;
+        let view = self.service_recording.view;
         let base = self.with_claims(tried);
         let misses = told.misses(view);
         // A program that never steps down does not log that line.
@@ -62,14 +63,16 @@ impl Outcome<'_> {
         }
         finding.notes.splice(..0, notes);
         if !told.drafts_work() {
-            (finding.answers, finding.question) = (self.answers(&base, &list), list.question);
+            finding.answers = self.answers(&base, &list);
+            finding.question = list.question;
         }
         finding
     }
 
     /// Returns the finding with the election that the user has named, or with one whose only flaw is a bug.
     fn with_claims(&self, tried: Finding) -> Finding {
-        let (service_recording, told) = (self.service_recording, &self.setting.told);
+        let service_recording = self.service_recording;
+        let told = &self.setting.told;
         let lacks_step_down = |it: &&Signal| {
             let timeline = Timeline::new(it, service_recording.view);
             let is_single = timeline
@@ -162,7 +165,9 @@ impl Outcome<'_> {
 
     /// Returns the finding for the best work that all faults have confirmed, with its fallbacks.
     fn proposed(&self, base: &Finding, list: &List) -> Finding {
-        let (service_recording, best, told) = (self.service_recording, base.proven.first(), &self.setting.told);
+        let service_recording = self.service_recording;
+        let best = base.proven.first();
+        let told = &self.setting.told;
         let is_usable = |own: &&Activity| {
             let capture = capture(own.proposed_value(self.all, service_recording));
             let fits = best.is_some_and(|it| belongs_to(it, own, capture, service_recording));

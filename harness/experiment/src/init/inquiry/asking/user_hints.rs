@@ -29,7 +29,8 @@ pub(super) fn user_hints(told: &Told, tracks: &mut Tracks) -> Vec<UserHint> {
         let Some(hint) = hint else { continue };
         let own = pattern(hint, is_job);
         let word = hint.split(|c: char| !c.is_alphabetic()).max_by_key(|it| it.len());
-        let (word, drafted) = (word.unwrap_or_default().to_lowercase(), None);
+        let word = word.unwrap_or_default().to_lowercase();
+        let drafted = None;
         follow(&own, false);
         found.extend(follow(&own, true).map(|(_, regex)| UserHint {
             regex,
@@ -47,11 +48,10 @@ pub(super) fn user_hints(told: &Told, tracks: &mut Tracks) -> Vec<UserHint> {
     if let Some((own, is_line, is_job)) = writes.chain(lines).next()
         && let Some((id, regex)) = follow(&own.replace("<job>", "<key>"), is_line)
     {
-        let (word, drafted) = (String::new(), Some(id));
         found.push(UserHint {
             regex,
-            word,
-            drafted,
+            word: String::new(),
+            drafted: Some(id),
             is_job,
         });
     }

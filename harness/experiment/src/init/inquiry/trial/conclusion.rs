@@ -112,7 +112,8 @@ fn other_locks(best: Option<&Signal>, view: View) -> Vec<String> {
 /// Returns the most plausible reason for which the replicas show no leader.
 fn obstacle(view: View, dropped: &[(Signal, String)]) -> Option<String> {
     let follows_lock = |(signal, why): &(Signal, String)| {
-        let (name, key) = (signal.describe(), signal.lock.as_ref()?.keys.first()?);
+        let name = signal.describe();
+        let key = signal.lock.as_ref()?.keys.first()?;
         Some(format!("The grants of the lock '{key}' confirm {name}, but {why}"))
     };
     if let Some(text) = dropped.iter().find_map(follows_lock) {

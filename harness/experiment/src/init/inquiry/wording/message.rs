@@ -34,7 +34,8 @@ static NOISE: LazyLock<Regex> = LazyLock::new(|| {
 pub fn message(line: &str) -> String {
     let blank = |text: &str| "\t".repeat(text.len());
     let fields = FIELD.replace_all(line, |found: &Captures| {
-        let (name, value) = (found.get(1).or(found.get(2)).map_or("", |it| it.as_str()), &found[3]);
+        let name = found.get(1).or(found.get(2)).map_or("", |it| it.as_str());
+        let value = &found[3];
         let is_argument = line[..found.get_match().start()].ends_with('(') && name == "timestamp";
         match () {
             () if value.is_empty() || (NOISE_NAME.is_match(name) && !is_argument) => blank(&found[0]),

@@ -66,8 +66,10 @@ impl Phrase {
         let found = LABELLED_NUMBER
             .captures_iter(old)
             .find(|found| names_epoch(&found[1]))?;
-        let (start, number) = (found.get(1)?.start(), found.get(2)?.start());
-        let (label, text) = (regex::escape(&old[start..number]), self.pattern());
+        let start = found.get(1)?.start();
+        let number = found.get(2)?.start();
+        let label = regex::escape(&old[start..number]);
+        let text = self.pattern();
         let group = r"(?P<epoch>\d+)";
         let patterns = [
             (text.strip_suffix(&found[1])).map(|before| format!("{before}{label}{group}")),

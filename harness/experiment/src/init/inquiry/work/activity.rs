@@ -69,7 +69,8 @@ pub struct Activity<'a> {
 
 impl<'a> Activity<'a> {
     pub fn new(id: usize, service_recording: ServiceRecording<'a>, locks: &BTreeSet<&str>) -> Option<Activity<'a>> {
-        let (track, doubtful) = (&service_recording.tracks.all[id], service_recording.doubtful_times());
+        let track = &service_recording.tracks.all[id];
+        let doubtful = service_recording.doubtful_times();
         let counts = |it: &Sample| {
             !doubtful
                 .iter()
@@ -173,7 +174,8 @@ impl<'a> Activity<'a> {
     fn classify(&self, goes_on: bool, service_recording: ServiceRecording) -> Behaviour {
         let is_exclusive = service_recording.is_exclusive(&self.samples);
         let best = self.values.first().map(|it| it.meaning);
-        let (hosts, began_fault_free) = (self.hosts().len(), !self.fault_free(service_recording).is_empty());
+        let hosts = self.hosts().len();
+        let began_fault_free = !self.fault_free(service_recording).is_empty();
         match () {
             () if !began_fault_free && (self.track.is_line || hosts == 1) => Behaviour::Passing,
             () if !goes_on && is_exclusive && began_fault_free && hosts > 1 => Behaviour::Once,
@@ -270,7 +272,8 @@ impl<'a> Activity<'a> {
 
     /// Returns the lasting locks of the replicas that did it before the first fault.
     pub fn locks<'s>(&self, service_recording: ServiceRecording<'s>) -> Vec<&'s Grant> {
-        let (fault_free, mut locks) = (self.fault_free(service_recording), service_recording.lasting_locks());
+        let fault_free = self.fault_free(service_recording);
+        let mut locks = service_recording.lasting_locks();
         let all = locks.clone();
         // Each replica can register itself with a key of its own.
         let is_registration = |own: &Grant| {

@@ -61,7 +61,8 @@ impl<'a> ServiceRecording<'a> {
 
     /// Returns `true` if locks like this one are granted again and again without a fault.
     pub fn recurs(self, grant: &Grant) -> bool {
-        let (end, own) = (self.fault_free_until(), family(&grant.key));
+        let end = self.fault_free_until();
+        let own = family(&grant.key);
         let is_alike = |it: &&Grant| it.key == grant.key || (it.ttl.is_some() && it.key.starts_with(own));
         let fault_free = self.view.grants().take_while(|it| it.start.1 < end);
         let times = Vec::from_iter(fault_free.filter(is_alike).map(|it| it.start.1));

@@ -96,7 +96,8 @@ fn spaced(pattern: &str) -> String {
 }
 
 fn without_values(text: &str) -> String {
-    let (mut pattern, mut end) = (String::new(), 0);
+    let mut pattern = String::new();
+    let mut end = 0;
     for value in TOKEN.find_iter(text).filter(|token| is_value(text, *token)) {
         pattern += &(escape(&text[end..value.start()]) + &form(value.as_str()));
         end = value.end();
@@ -106,13 +107,15 @@ fn without_values(text: &str) -> String {
 
 /// `pair` is the value, after the token that precedes it.
 fn of_token(statement_pattern: &Regex, text: &str, pair: &[Match], is_line: bool) -> Option<Slot> {
-    let (previous, token) = (pair[0], pair[1]);
+    let previous = pair[0];
+    let token = pair[1];
     // The start of a string would make two jobs equal.
     let value = match text[..token.start()].chars().next_back() {
         Some(quote @ ('\'' | '"')) if !is_line => format!("[^{quote}]+"),
         _ => form(token.as_str()),
     };
-    let (own, group) = (statement_pattern.find(text)?, format!("(?P<key>{value})"));
+    let own = statement_pattern.find(text)?;
+    let group = format!("(?P<key>{value})");
     let label = (!is_value(text, previous)).then(|| escape(&text[previous.start()..token.start()]));
     let label = label.map(|label| if is_line { label } else { spaced(&label) });
     let labelled = label.as_ref().map(|label| match token.end() <= own.start() {
@@ -164,7 +167,8 @@ fn columns(statement_pattern: &Regex, text: &str) -> Vec<Slot> {
     let mut found = Vec::from_iter((0..MAX_SLOTS).map_while(|n| slot(n, &name(n), COLUMN)));
     for n in 1..found.len() {
         let both = format!("{} and {}", name(n - 1), name(n));
-        let (pair, parts) = (slot(n - 1, &both, &format!("{COLUMN},{COLUMN}")), Some([n - 1, n]));
+        let pair = slot(n - 1, &both, &format!("{COLUMN},{COLUMN}"));
+        let parts = Some([n - 1, n]);
         found.extend(pair.map(|pair| Slot { parts, ..pair }));
     }
     found

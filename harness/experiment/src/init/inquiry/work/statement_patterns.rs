@@ -84,7 +84,8 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
 
 /// Returns the pattern of a key or a path. It does not match a longer name.
 fn target(place: &str) -> String {
-    let (mut pattern, mut end) = (String::new(), 0);
+    let mut pattern = String::new();
+    let mut end = 0;
     for value in SEGMENT.find_iter(place).filter(|it| !FIXED.is_match(it.as_str())) {
         // The word in `invoice-17` is constant, and the letters of a hexadecimal id are not.
         let word = value

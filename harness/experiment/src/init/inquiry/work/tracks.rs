@@ -81,7 +81,8 @@ impl Track {
     fn catch_up(&mut self, samples: &[Arc<Sample>]) {
         let new = samples[self.read..].iter();
         for sample in new.filter(|it| it.is_line == self.is_line && self.regex.is_match(&it.text)) {
-            let (sample, values) = (sample.clone(), OnceCell::new());
+            let sample = sample.clone();
+            let values = OnceCell::new();
             match sample.is_refused {
                 true => {
                     let second = self

@@ -147,9 +147,8 @@ fn ran_twice(
     service_recording: ServiceRecording,
 ) -> bool {
     let users = own.fault_free_users(service_recording);
-    let (values, has) = (users.keys().copied(), |meaning| {
-        all.iter().any(|it| it.meaning == meaning)
-    });
+    let values = users.keys().copied();
+    let has = |meaning| all.iter().any(|it| it.meaning == meaning);
     // Where a lock decides each job, the replicas that do not get it can log the job too.
     let has_lock = |&(own, value): &(&Sample, &str)| {
         (service_recording.view.grants()).any(|it| contains_word(&it.key, value) && it.explains((own.time, own.host)))
@@ -229,7 +228,8 @@ fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, service_recording: Service
         && (users[bare(seen[0].1)].len() == 1 || seen.len() < 3);
     // The producer of a queue creates each id, so it would not repeat one even without a lock.
     let is_known_elsewhere = |&(own, value): &(&Sample, &str)| {
-        let (id, mut all) = (bare(value), service_recording.tracks.samples.iter());
+        let id = bare(value);
+        let mut all = service_recording.tracks.samples.iter();
         is_id(id) && all.any(|it| it.host != own.host && it.time < own.time && it.text.contains(id))
     };
     // Of frequent work, only the first samples are complete.

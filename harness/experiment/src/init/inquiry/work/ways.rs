@@ -57,7 +57,8 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
         .count();
     // A leader renews its lease between its turns too.
     let is_enclosed = |pair: &[Turn]| {
-        let (host, near) = (pair[0][0].host, surroundings(pair[0], own));
+        let host = pair[0][0].host;
+        let near = surroundings(pair[0], own);
         let has_claim = |from, to| {
             claims
                 .iter()
@@ -77,7 +78,8 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
 fn period(turns: &[Turn], own: &Activity) -> Option<Nanos> {
     let gaps = turns.windows(2).map(|pair| pair[1][0].time - pair[0][0].time);
     let gaps = Vec::from_iter(gaps.skip_while(|gap| *gap * 2 < own.period));
-    let (shortest, longest) = (*gaps.iter().min()?, *gaps.iter().max()?);
+    let shortest = *gaps.iter().min()?;
+    let longest = *gaps.iter().max()?;
     let seconds = (shortest + Nanos::millis(500)).0 / Nanos::secs(1).0;
     let needed = match seconds {
         _ if (seconds + 1) % 60 <= 2 && shortest > RARE => 1,
@@ -118,7 +120,8 @@ pub fn may_recur(all: &[Activity], service_recording: ServiceRecording) -> bool 
 fn preceding_read(own: &Activity, service_recording: ServiceRecording) -> Option<String> {
     let head = String::from_iter(own.track.example().split_inclusive(' ').take(3));
     let is_own = |it: &StepEvent| !it.object().is_empty() && !it.is_commit() && contains_word(&head, it.object());
-    let (mut reads, mut writes) = (Vec::new(), 0);
+    let mut reads = Vec::new();
+    let mut writes = 0;
     for host in service_recording.view.hosts {
         let steps = service_recording.view.recording.steps.iter().filter(|it| it.0 == *host);
         let mut steps = Vec::from_iter(steps.map(|it| &it.1));
@@ -185,7 +188,8 @@ fn is_contested(turns: &[Turn], own: &Activity, service_recording: ServiceRecord
 pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> (Way, Observe) {
     let turns = turns(own, service_recording);
     let lines = lines_of_turns(&turns, own, all, service_recording);
-    let (repeats, first_line) = (turns.iter().any(|it| it.len() > 1), lines.iter().rfind(|it| it.1));
+    let repeats = turns.iter().any(|it| it.len() > 1);
+    let first_line = lines.iter().rfind(|it| it.1);
     let counter = lines.iter().find(|it| !it.1).filter(|_| repeats && !own.track.is_line);
     let is_promised = (!repeats || counter.is_some()) && !is_contested(&turns, own, service_recording);
     let period = period(&turns, own).filter(|_| is_promised);
@@ -252,7 +256,8 @@ pub fn of_start(
                 .iter()
                 .all(|job| job.host != it.host || job.time < it.time + RARE)
         };
-        let (fault_free, replicas) = (line.fault_free(service_recording), service_recording.view.hosts);
+        let fault_free = line.fault_free(service_recording);
+        let replicas = service_recording.view.hosts;
         fault_free.len() == replicas.len()
             && replicas.iter().all(|host| fault_free.iter().any(|it| it.host == *host))
             && fault_free.iter().all(follows)

@@ -242,7 +242,8 @@ impl Step {
     /// Panics if this step cannot show `fact`.
     pub fn next(self, role: Role, fact: RunFact) -> (Fate, Step) {
         use {Fate::*, RunFact::*, Step::*};
-        let (is_row, claim) = (role == Role::Row, Claim { attempt: 1 });
+        let is_row = role == Role::Row;
+        let claim = Claim { attempt: 1 };
         match (self, fact) {
             (Inspect, Ran(run)) if run.has_obstacle && (run.was_fast || run.is_broken) => (Unused, RetryReal),
             (Inspect, Ran(run)) if run.was_fast && run.is_suspect() => (Unused, RetryFast),

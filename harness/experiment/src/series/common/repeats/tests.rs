@@ -9,10 +9,12 @@ fn the_runs_of_a_row() {
     };
     let is = |standing| recorded(standing, false, 0);
     let slow = |times| recorded(Standing::Survived, false, times);
-    let (survived, spoiled) = (is(Standing::Survived), is(Standing::Spoiled));
+    let survived = is(Standing::Survived);
+    let spoiled = is(Standing::Spoiled);
     let doubts = recorded(Standing::Spoiled, true, 0);
     let repeat = |number, after_prologue| Some(Repeat { number, after_prologue });
-    let (again, with_prologue) = (|number| repeat(number, false), |number| repeat(number, true));
+    let again = |number| repeat(number, false);
+    let with_prologue = |number| repeat(number, true);
     // What follows the first round, and whether the row then needs its own cluster.
     #[rustfmt::skip]
     let table = [
@@ -56,19 +58,23 @@ fn the_steps_of_a_run() {
         })
     };
     let claim = |attempt| Claim { attempt };
-    let (timed, untimed) = (Unproven { can_end_fast: true }, Unproven { can_end_fast: false });
+    let timed = Unproven { can_end_fast: true };
+    let untimed = Unproven { can_end_fast: false };
     let prove = |attempt, ends_fast, only_episode| Prove {
         attempt,
         ends_fast,
         only_episode,
     };
-    let (first, second, episode) = (prove(1, true, false), prove(2, false, false), prove(1, true, true));
+    let first = prove(1, true, false);
+    let second = prove(2, false, false);
+    let episode = prove(1, true, true);
     let tried = |missing, can_refute, loses_finding| Tried {
         missing,
         can_refute,
         loses_finding,
     };
-    let (shown, shown_without_verdict) = (tried(None, true, false), tried(None, false, false));
+    let shown = tried(None, true, false);
+    let shown_without_verdict = tried(None, false, false);
     let shown_without_other_finding = tried(None, true, true);
     let no_violation = tried(Some(Severity::Violation), true, false);
     let no_hazard = tried(Some(Severity::Hazard), true, false);

@@ -200,7 +200,8 @@ impl Harness {
             run_store::format_timestamp(SystemTime::now()),
             trials.seed
         );
-        let (mut results, mut tested) = (vec![None; versions.len()], Vec::new());
+        let mut results = vec![None; versions.len()];
+        let mut tested = Vec::new();
         while let Some(index) = order::next(&results) {
             let Some(version) = trials.test(&versions[index], &plans[index])? else {
                 break;
@@ -272,7 +273,8 @@ impl Trials<'_> {
             Err(error) => tested.reason = Some(error.message().to_string()),
         }
         if tested.rate.hits > 0 {
-            (tested.result, tested.reason) = (VersionResult::Bad, None);
+            tested.result = VersionResult::Bad;
+            tested.reason = None;
         } else if tested.reason.is_none() {
             tested.result = VersionResult::Good;
         }
@@ -286,7 +288,9 @@ impl Trials<'_> {
 
     /// Executes runs until one shows the anomaly, or until enough are clean. The error says why neither has happened.
     fn execute(&mut self, plan: &Plan, runs: &RunExecutor, tested: &mut TestedVersion) -> Result<(), Error> {
-        let (harness, max_runs, first_seed) = (self.harness, self.clean_runs, self.seed);
+        let harness = self.harness;
+        let max_runs = self.clean_runs;
+        let first_seed = self.seed;
         let with_seed = |number: u32| Plan {
             seed: plan
                 .seed
@@ -298,7 +302,8 @@ impl Trials<'_> {
             tally.rate.hits == 0 && tally.inconclusive >= limit
         };
         let missing = |tally: &Tally| {
-            let (version, runs) = (&tested.version, tally.rate.runs);
+            let version = &tested.version;
+            let runs = tally.rate.runs;
             if tally.rate.hits > 0 || runs == max_runs || is_hopeless(tally) {
                 return 0;
             }
@@ -310,7 +315,8 @@ impl Trials<'_> {
             max_runs - runs
         };
         let tally = runs.tally(with_seed, missing, |run| Some(self.shows_anomaly(run)))?;
-        (tested.rate, tested.inconclusive) = (tally.rate, tally.inconclusive);
+        tested.rate = tally.rate;
+        tested.inconclusive = tally.inconclusive;
         let is_hopeless = is_hopeless(&tally);
         if let Some((plan, run)) = tally.example.filter(|_| tally.rate.hits > 0 || is_hopeless) {
             tested.run = runs.persist_run(&plan, run.folder)?.map(|dir| dir.path);

@@ -28,10 +28,8 @@ fn indices(results: &Results, wanted: Option<VersionResult>) -> impl DoubleEnded
 
 /// Returns the edges before the oldest and after the newest bad version.
 pub(super) fn edges(results: &Results) -> [Option<Edge>; 2] {
-    let (bad, good) = (
-        indices(results, Some(VersionResult::Bad)),
-        indices(results, Some(VersionResult::Good)),
-    );
+    let bad = indices(results, Some(VersionResult::Bad));
+    let good = indices(results, Some(VersionResult::Good));
     let edge = |bad, good: Option<usize>| good.map(|good| Edge { good, bad });
     [
         (bad.clone().min()).and_then(|bad| edge(bad, good.clone().rfind(|good| *good < bad))),
@@ -96,7 +94,8 @@ mod tests {
         for fixed in 1..66 {
             let truth = Vec::from_iter((0..66).map(|index| if index < fixed { Bad } else { Good }));
             let (edges, tested) = bisect(&truth);
-            let (good, bad) = (fixed, fixed - 1);
+            let good = fixed;
+            let bad = fixed - 1;
             assert_eq!(edges, [None, Some(Edge { good, bad })]);
             assert!(tested <= 2 + 7, "{tested}");
         }

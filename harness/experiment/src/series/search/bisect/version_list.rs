@@ -35,7 +35,8 @@ pub(super) fn expand(entries: &[String]) -> Result<Vec<String>, String> {
 fn range(first: &str, last: &str) -> Option<Vec<String>> {
     let [first, last] = [first, last].map(|version| Vec::from_iter(version.split('.')));
     let place = first.iter().zip(&last).position(|(a, b)| a != b)?;
-    let (from, to) = (first[place].parse::<u64>().ok()?, last[place].parse::<u64>().ok()?);
+    let from = first[place].parse::<u64>().ok()?;
+    let to = last[place].parse::<u64>().ok()?;
     let version = |number: u64| {
         [&first[..place], &[&number.to_string()], &first[place + 1..]]
             .concat()

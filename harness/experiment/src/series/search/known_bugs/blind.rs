@@ -86,10 +86,8 @@ impl Harness {
         options: &BlindSearchOptions,
         result: &mut BlindSearch,
     ) -> Result<(), Error> {
-        let (began, kinds) = (
-            Instant::now(),
-            Vec::from_iter(entry.signatures.iter().flat_map(finding_kinds)),
-        );
+        let began = Instant::now();
+        let kinds = Vec::from_iter(entry.signatures.iter().flat_map(finding_kinds));
         plan.seed = Some(result.seed);
         // The search has no corpus, because schedules from earlier commands would be hints.
         let search = SearchOptions {
@@ -105,8 +103,9 @@ impl Harness {
                 _ if result.found.is_some() => {}
                 None => result.rejected.push(run.into()),
                 title => {
-                    (result.found, result.run, result.seconds) =
-                        (title, Some(run.into()), began.elapsed().as_secs_f64())
+                    result.found = title;
+                    result.run = Some(run.into());
+                    result.seconds = began.elapsed().as_secs_f64();
                 }
             }
             Ok(result.found.is_some())

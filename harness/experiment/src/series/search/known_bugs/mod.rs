@@ -81,7 +81,8 @@ mod tests {
     fn all_embedded_entries_are_valid_and_hide_their_faults_from_a_search() {
         for entry in Corpus::embedded().unwrap().entries() {
             Harness::new("unused").validate_entry(entry).unwrap();
-            let (own, blind) = (entry_plan(entry, &entry.affected).unwrap(), blind_plan(entry).unwrap());
+            let own = entry_plan(entry, &entry.affected).unwrap();
+            let blind = blind_plan(entry).unwrap();
             assert!(!own.script.is_empty() || !own.faults.kinds.is_empty(), "{}", entry.name);
             assert!(blind.script.is_empty() && blind.faults.kinds.is_empty() && blind.seed.is_none());
             let is_shared = |(key, value)| own.options.get(key) == Some(value);

@@ -81,7 +81,8 @@ impl Harness {
     ) -> Result<Reproduction, Error> {
         self.validate_entry(entry)?;
         let test = |version: &Version| {
-            let (plan, mut tested) = (entry_plan(entry, version)?, VersionRuns::default());
+            let plan = entry_plan(entry, version)?;
+            let mut tested = VersionRuns::default();
             tested.version.clone_from(&version.version);
             match install(&plan).and_then(|()| self.run_version(entry, &plan, options, &mut tested)) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => return Err(error),
@@ -90,7 +91,8 @@ impl Harness {
             }
             Ok(tested)
         };
-        let (affected, fixed) = (test(&entry.affected)?, entry.fixed.as_ref().map(test).transpose()?);
+        let affected = test(&entry.affected)?;
+        let fixed = entry.fixed.as_ref().map(test).transpose()?;
         Ok(Reproduction {
             entry: entry.name.clone(),
             result: compare(entry.affected.rate, affected.rate, fixed.as_ref().map(|it| it.rate)),
@@ -113,7 +115,9 @@ impl Harness {
             ..plan.clone()
         };
         let missing = |tally: &Tally| {
-            let (entry, version, rate) = (&entry.name, &tested.version, tally.rate);
+            let entry = &entry.name;
+            let version = &tested.version;
+            let rate = tally.rate;
             if tally.attempts() < options.runs {
                 self.report(Progress::EntryRunning { entry, version, rate });
             }
@@ -121,7 +125,8 @@ impl Harness {
         };
         let shows = |run: &FinishedRun| {
             let folder = run.folder.as_ref()?.path().join(&entry.name).join("latest");
-            let (is_hit, seen) = (self.match_entry(entry, &folder).ok()?.is_some(), &run.observation);
+            let is_hit = self.match_entry(entry, &folder).ok()?.is_some();
+            let seen = &run.observation;
             tested.other_violations +=
                 u32::from(!is_hit && seen.failure.is_none() && seen.validity == Validity::Invalid);
             Some(is_hit)
@@ -130,7 +135,8 @@ impl Harness {
         if executor.was_interrupted() {
             return Err(Error::interrupted());
         }
-        (tested.rate, tested.inconclusive) = (tally.rate, tally.inconclusive);
+        tested.rate = tally.rate;
+        tested.inconclusive = tally.inconclusive;
         tested.failure = tally.failures.into_iter().next().filter(|_| tally.inconclusive > 0);
         if let Some((plan, run)) = tally.example {
             tested.run = executor.persist_run(&plan, run.folder)?.map(|dir| dir.path);

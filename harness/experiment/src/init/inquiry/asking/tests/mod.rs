@@ -47,10 +47,14 @@ fn body(host: usize, line: String) -> Body {
         "POST" => (WriteProtocol::Http, 1, WriteChange::Addition),
         "address" => {
             let (_, address, state) = line.split(' ').fold(("", "", ""), |(_, b, c), word| (b, c, word));
-            let (url, place) = (probe::ADDRESSES.into(), probe::place_of(address.parse().ok()));
+            let url = probe::ADDRESSES.into();
+            let place = probe::place_of(address.parse().ok());
             let value = if state == "up" { probe::LEADER } else { "" }.into();
-            let (host, observation) = (name(host), Box::new(Observation::Field { url, place, value }));
-            return Body::Surveyed { host, observation };
+            let host = name(host);
+            return Body::Surveyed {
+                host,
+                observation: Box::new(Observation::Field { url, place, value }),
+            };
         }
         _ => {
             return Body::Surveyed {
@@ -60,13 +64,12 @@ fn body(host: usize, line: String) -> Body {
         }
     };
     let kind = Vec::from_iter(line.split(' ').take(words)).join(" ");
-    let (to, outcome) = (None, WriteOutcome::Ok);
     UnsolicitedEvent::Sampled(Box::new(SampledRequest {
         line,
         kind,
         protocol,
-        to,
-        outcome,
+        to: None,
+        outcome: WriteOutcome::Ok,
         change: Some(change),
     }))
     .into_body(name(host))
@@ -132,9 +135,12 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
         ]
     };
     let mut inquiry = Inquiry::new((0..3).map(member).collect(), setting);
-    let (mut members, mut fault, mut asked) = (vec![0, 1, 2], None::<(usize, u64)>, None);
+    let mut members = vec![0, 1, 2];
+    let mut fault = None::<(usize, u64)>;
+    let mut asked = None;
     let mut bodies = Vec::from_iter((0..3).flat_map(start));
-    let (mut fault_free, mut is_fault_free) = (Vec::new(), true);
+    let mut fault_free = Vec::new();
+    let mut is_fault_free = true;
     for second in 1..900 {
         members.retain(|host| fault.is_none_or(|(own, since)| own != *host || second < since + LEASE));
         for host in (0..3).filter(|host| fault.is_none_or(|(own, _)| own != *host)) {

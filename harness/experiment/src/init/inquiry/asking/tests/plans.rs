@@ -90,7 +90,8 @@ proptest! {
         for (is_own, found) in answers.chain([(seen.discovery.is_complete(), &seen.discovery)]) {
             let text = found.plan_text(&draft, "".as_ref());
             let plan = parse(&text).expect(&text);
-            let (written, given) = (&plan.deploy.candidate, &draft.deploy.candidate);
+            let written = &plan.deploy.candidate;
+            let given = &draft.deploy.candidate;
             prop_assert_eq!((&written.command, &written.setup), (&given.command, &given.setup));
             prop_assert_eq!(&written.env, &given.env);
             let observe = drafted(&plan);

@@ -99,7 +99,8 @@ fn a_pool_gets_the_value_that_its_workers_share() {
 fn the_consumer_of_a_queue_ranks_before_its_producer() {
     let id = |second: u64| format!("id{:x}", (second + 50).pow(5));
     let seen = inquire(Hints::default(), "", |turn| {
-        let (new, old) = (id(turn.second), id(turn.second - 1));
+        let new = id(turn.second);
+        let old = id(turn.second - 1);
         let texts = [format!("LPUSH orders {new}"), format!("LPUSH receipts {old}")];
         Vec::from_iter(texts.into_iter().filter(|_| turn.owns(turn.second)))
     });
