@@ -137,7 +137,10 @@ impl LeaderTargeting {
         let leader = self.leader(hosts, None).map(|(host, _)| host);
         let others = hosts.iter().copied().filter(|host| Some(*host) != leader);
         let may_lead = |host: &Name| self.earlier_leaders.contains_key(host) && self.answers.get(host).is_none();
-        let idle = Vec::from_iter(others.clone().filter(|host| !self.leads(*host) && !may_lead(host)));
+        let idle: Vec<_> = others
+            .clone()
+            .filter(|host| !self.leads(*host) && !may_lead(host))
+            .collect();
         match idle.is_empty() && self.can_all_lead {
             true => others.collect(),
             false => idle,

@@ -247,13 +247,15 @@ impl Ledger {
         else {
             return None;
         };
-        let others = Vec::from_iter(hosts.iter().copied().filter(|other| *other != host));
+        let others: Vec<_> = hosts.iter().copied().filter(|other| *other != host).collect();
         let parts = [others, vec![host]].into_iter().filter(|hosts| !hosts.is_empty());
-        fault.effect.healing = Vec::from_iter(parts.map(|hosts| Action::Repair {
-            hosts,
-            fault: number,
-            impairment: impairment.clone(),
-        }));
+        fault.effect.healing = parts
+            .map(|hosts| Action::Repair {
+                hosts,
+                fault: number,
+                impairment: impairment.clone(),
+            })
+            .collect();
         fault.effect.targets = vec![host];
         fault.is_narrowed = true;
         fault.state = State::ActiveUntil(Nanos::ZERO);

@@ -181,7 +181,7 @@ impl Nemesis {
     /// to wait for a leader. The faults that wait for an event come last.
     pub fn into_planned_faults(mut self) -> impl Iterator<Item = ScheduledFault> {
         let mut kinds = std::collections::BTreeSet::new();
-        let mut triggered = Vec::from_iter(std::iter::from_fn(|| self.triggers.pop_unused()));
+        let mut triggered: Vec<_> = std::iter::from_fn(|| self.triggers.pop_unused()).collect();
         triggered.reverse();
         let of_episodes = self.episodes.take().into_iter().flat_map(Episodes::into_faults);
         let timed = std::iter::from_fn(move || {

@@ -118,7 +118,7 @@ pub(crate) fn single_link(one: Name, other: Name, incoming: bool) -> Cut {
 
 /// Blocks exactly `links`.
 pub(crate) fn named(links: &BTreeSet<Link>) -> Cut {
-    let ends = BTreeSet::from_iter(links.iter().flat_map(|link| [link.src, link.dst]));
+    let ends: BTreeSet<_> = links.iter().flat_map(|link| [link.src, link.dst]).collect();
     Cut {
         links: links.clone(),
         targets: ends.into_iter().collect(),

@@ -117,21 +117,22 @@ pub fn find<'a>(log: &'a GrantLog, reigns: &[ReignInterval], is_single: bool) ->
     let reigns_with_order = if is_single { reigns } else { &[] };
     let locks = by_key.into_iter().map(|(key, grants)| ElectionLock {
         key,
-        holds: Vec::from_iter(grants.iter().map(|grant| {
-            Hold {
+        holds: grants
+            .iter()
+            .map(|grant| Hold {
                 grant,
                 holder: grant
                     .holder
                     .or_else(|| elected_holder(grant, &grants, reigns_with_order)),
-            }
-        })),
+            })
+            .collect(),
     });
     let decides = |lock: &ElectionLock| {
         let held = first_reigns.values().filter(|reign| lock.was_held_at_start(reign));
         let elects = |first| lock.was_held_at_start(first) && !lock.only_guards_starts(first, reigns);
         reigns.first().is_some_and(elects) && held.count() * 2 > first_reigns.len()
     };
-    let mut locks = Vec::from_iter(locks.filter(decides));
+    let mut locks: Vec<_> = locks.filter(decides).collect();
     // Beside a lock that expires, a lasting key is data of the leader, such as its token or its address.
     let expires = |lock: &ElectionLock| {
         let mut events = lock.holds.iter().flat_map(|hold| &hold.grant.events);
@@ -151,7 +152,10 @@ pub fn lock_servers(plan: &Plan, log: &GrantLog, reigns: &[ReignInterval]) -> Op
     let grants = match plan.shape().has_leaders() {
         true => {
             let locks = find(log, reigns, plan.shape().is_single()).into_iter();
-            Vec::from_iter(locks.flat_map(|lock| lock.holds).map(|hold| hold.grant))
+            locks
+                .flat_map(|lock| lock.holds)
+                .map(|hold| hold.grant)
+                .collect::<Vec<_>>()
         }
         false => log.grants().iter().collect(),
     };

@@ -166,15 +166,19 @@ impl FaultLog {
     fn time_without_majority(&self, hosts: &[HostSpec], failover: &Failover) -> Nanos {
         let from = failover.old_leader_until.time;
         let to = failover.new_leader_from.time;
-        let faults = Vec::from_iter(self.faults.iter().filter(|fault| fault.is_active_in(from, to)));
+        let faults: Vec<_> = self
+            .faults
+            .iter()
+            .filter(|fault| fault.is_active_in(from, to))
+            .collect();
         let changes = faults.iter().flat_map(|fault| [fault.from, fault.to]);
-        let times = BTreeSet::from_iter(changes.chain([from, to]).map(|time| time.clamp(from, to)));
+        let times: BTreeSet<_> = changes.chain([from, to]).map(|time| time.clamp(from, to)).collect();
         let servers = servers(hosts);
         let has_majority = |time: Nanos| {
             let active = faults.iter().filter(|fault| fault.from <= time && time < fault.to);
             // A server that is asked to resign, or is being replaced, still runs.
             let active = active.filter(|fault| fault.kind.needed_operation().is_none());
-            let active = Vec::from_iter(active.map(|fault| &fault.action));
+            let active: Vec<_> = active.map(|fault| &fault.action).collect();
             hosts.iter().filter(|host| host.accepts_operations).any(|host| {
                 let is_reached = |server: &&Name| !active.iter().any(|action| separates(action, host.name, **server));
                 !active.iter().any(|action| stops(action, host.name))

@@ -304,7 +304,7 @@ mod tests {
             Body::Elected { .. } => format!("+{host}"),
             _ => format!("-{host}"),
         };
-        Vec::from_iter(events.into_iter().map(name)).join(" ")
+        events.into_iter().map(name).collect::<Vec<_>>().join(" ")
     }
 
     /// Returns one write for each digit, which names its host. They are 500 ms apart.

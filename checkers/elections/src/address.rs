@@ -100,7 +100,7 @@ impl Checker for Address {
         }
         let end = state.last_position.map_or(Nanos::ZERO, |last| last.time);
         let longest = (self.silent.values()).fold(self.longest, |longest, since| longest.max(end - *since));
-        let mut named = Vec::from_iter(self.answerers.iter().take(MAX_NAMED).map(Name::as_str));
+        let mut named: Vec<_> = self.answerers.iter().take(MAX_NAMED).map(Name::as_str).collect();
         named.extend((self.answerers.len() > MAX_NAMED).then_some("others"));
         let silence = match longest {
             Nanos::ZERO => format!("no client waited for {}", splitbrain_core::event::SILENCE),

@@ -89,9 +89,12 @@ impl Run<'_> {
         let mut log = GrantLog::default();
         self.events.iter().for_each(|event| log.apply_event(event));
         let verdicts = (self.verdicts.iter()).filter(|it| it.checker == Guarantee::LockExpiry.name());
-        let evidence = Vec::from_iter(verdicts.flat_map(|it| &it.anomalies).flat_map(|it| &it.evidence));
+        let evidence: Vec<_> = verdicts
+            .flat_map(|it| &it.anomalies)
+            .flat_map(|it| &it.evidence)
+            .collect();
         let is_accused = |grant: &&Grant| grant.events.iter().any(|(at, _)| evidence.contains(&&at.index));
-        let keys = Vec::from_iter(log.grants().iter().filter(is_accused).map(Grant::key));
+        let keys: Vec<_> = log.grants().iter().filter(is_accused).map(Grant::key).collect();
         let has_died = |grant: &Grant| {
             self.faults.faults().iter().any(|fault| {
                 let hits_holder = grant.holder.is_some_and(|it| fault.action.hosts().contains(&it));

@@ -130,7 +130,7 @@ impl Judge {
     }
 
     pub(crate) fn with(state: State, checkers: &[CheckerInfo]) -> Judge {
-        let checkers = Vec::from_iter(checkers.iter().map(|info| (*info, (info.new)())));
+        let checkers: Vec<_> = checkers.iter().map(|info| (*info, (info.new)())).collect();
         let receivers = |topic| {
             (0..checkers.len())
                 .filter(|n| checkers[*n].1.topics().contains(&topic))
@@ -223,7 +223,7 @@ impl Judge {
         let of_jobs = verdicts.split_off(verdicts.len() - of_jobs.count());
         if let Some(keyed) = keyed {
             let checkers = self.checkers[..verdicts.len()].iter().map(|(info, _)| *info);
-            let checkers = Vec::from_iter(checkers.filter(|info| keys::scope(info.name).is_some()));
+            let checkers: Vec<_> = checkers.filter(|info| keys::scope(info.name).is_some()).collect();
             keys::merge(&keyed, &self.state, &mut verdicts, |key| {
                 let mut judge = Judge::with(self.state.for_key(), &checkers);
                 keyed.replay(key, |event| judge.process_event(event));
@@ -247,18 +247,21 @@ impl Judge {
     }
 
     fn finish_checkers(&mut self) -> Vec<Verdict> {
-        let mut order = Vec::from_iter(self.checkers.iter_mut().enumerate());
+        let mut order: Vec<_> = self.checkers.iter_mut().enumerate().collect();
         order.sort_by_key(|(_, (info, _))| {
             let strength = STRONG_EVIDENCE.iter().position(|strong| strong.name() == info.name);
             strength.unwrap_or(STRONG_EVIDENCE.len())
         });
-        let mut verdicts = Vec::from_iter(order.into_iter().map(|(n, (_, checker))| {
-            let verdict = crate::estimates::label(checker.finish(&self.state), &self.state.header);
-            checker.share_evidence(&mut self.state.strong_evidence);
-            (n, verdict)
-        }));
+        let mut verdicts: Vec<_> = order
+            .into_iter()
+            .map(|(n, (_, checker))| {
+                let verdict = crate::estimates::label(checker.finish(&self.state), &self.state.header);
+                checker.share_evidence(&mut self.state.strong_evidence);
+                (n, verdict)
+            })
+            .collect();
         verdicts.sort_by_key(|(n, _)| *n);
-        let mut verdicts = Vec::from_iter(verdicts.into_iter().map(|(_, verdict)| verdict));
+        let mut verdicts: Vec<_> = verdicts.into_iter().map(|(_, verdict)| verdict).collect();
         crate::acquittal::acquit_without_faults(&mut verdicts, &self.state);
         verdicts
     }

@@ -117,7 +117,11 @@ impl Effects {
     /// Returns the number of reigns of `host` in the history, and the number of further reigns that it may have had.
     fn reigns(&self, host: Name, last: Turn, state: &State) -> (u64, u64) {
         let reigns = state.beliefs.reigns();
-        let own = Vec::from_iter(reigns.iter().enumerate().filter(|(_, reign)| reign.host == host));
+        let own: Vec<_> = reigns
+            .iter()
+            .enumerate()
+            .filter(|(_, reign)| reign.host == host)
+            .collect();
         let silent: u64 = (own
             .iter()
             .map(|(n, reign)| self.silent_returns(reign, &reigns[n + 1..])))
@@ -133,7 +137,7 @@ impl Effects {
         let mut story = Vec::new();
         let mut hosts = Vec::new();
         let mut excess = 0;
-        for host in BTreeSet::from_iter(turns.iter().map(|turn| turn.host)) {
+        for host in turns.iter().map(|turn| turn.host).collect::<BTreeSet<_>>() {
             let (seen, unseen) = self.reigns(host, last, state);
             let own = turns.iter().filter(|turn| turn.host == host).count() as u64;
             if own > seen + unseen {
@@ -148,7 +152,7 @@ impl Effects {
         let has_culprit = |window: &&[Turn]| window.iter().any(|turn| hosts.contains(&turn.host));
         let windows = turns.windows(QUOTED_TURNS.min(turns.len())).filter(has_culprit);
         let quoted = windows.min_by_key(|window| window.iter().map(|turn| turn.rows).sum::<u64>())?;
-        let list = Vec::from_iter(quoted.iter().map(Turn::describe)).join(", ");
+        let list = quoted.iter().map(Turn::describe).collect::<Vec<_>>().join(", ");
         story.push(format!("At the end, the resource had {list} (#{}).", listed.index));
         hosts.extend(quoted.iter().map(|turn| turn.host));
         let title = format!(
@@ -195,7 +199,10 @@ impl Effects {
         )];
         let times = decreases.count() as u64;
         let title = format!("the token in the resource decreased {}", count(times, "time", "times"));
-        let hosts = Vec::from_iter([before, after].iter().filter_map(|run| run.writer.parse().ok()));
+        let hosts: Vec<_> = [before, after]
+            .iter()
+            .filter_map(|run| run.writer.parse().ok())
+            .collect();
         Some((fact(Guarantee::OrderedEffects, title, story, &[listed], &hosts), times))
     }
 }
@@ -268,7 +275,7 @@ impl Checker for Effects {
             (false, _, None) => return unknown("the run ended before the effects were read"),
         };
         let of_tokens = [self.decreasing_tokens(listed), self.shared_tokens(listed, state)];
-        let mut disorders = Vec::from_iter(of_tokens.into_iter().flatten());
+        let mut disorders: Vec<_> = of_tokens.into_iter().flatten().collect();
         let (turns, mut doubt) = match self.turns(state) {
             Ok(turns) => (turns, None),
             Err(why) => (Vec::new(), Some(why)),

@@ -257,7 +257,7 @@ fn overlap_periods<'a>(proven: &'a [Proven<'a>], holders: usize) -> Vec<OverlapP
         }
         let from = new.from.time;
         active.retain(|host, reign| reign.to.time > from && *host != new.reign.host);
-        let mut ends = Vec::from_iter(active.values().map(|reign| reign.to.time.min(new.to.time)));
+        let mut ends: Vec<_> = active.values().map(|reign| reign.to.time.min(new.to.time)).collect();
         ends.sort_unstable();
         if let Some((&first_end, &to)) = ends.first().zip(ends.iter().nth_back(holders - 1)) {
             let peak = (active.len() + 1, first_end - from);
@@ -299,7 +299,7 @@ impl OverlapPeriod<'_> {
         ));
         let mut by_age = self.reigns.clone();
         by_age.sort_by_key(|proven| (proven.reign.claim.epoch, proven.index));
-        let spans = Vec::from_iter(by_age.iter().map(|proven| proven.span()));
+        let spans: Vec<_> = by_age.iter().map(|proven| proven.span()).collect();
         let activity = writes.activity(&spans, self.from, self.to, state);
         let work = overlap_activity::describe_writes(activity, "an old leader", state);
         let mut title = match activity.running < self.to - self.from {
@@ -323,9 +323,9 @@ impl OverlapPeriod<'_> {
     /// Each pair of overlapping reigns needs its own excuse.
     fn judge(&self, found: Fact, state: &State) -> Anomaly {
         if state.shape.holders() > 1 {
-            let spans = Vec::from_iter(self.reigns.iter().map(|proven| proven.span()));
+            let spans: Vec<_> = self.reigns.iter().map(|proven| proven.span()).collect();
             let running = overlap_activity::crowded_intervals(&spans, self.from, self.to, state);
-            let reigns = Vec::from_iter(self.reigns.iter().map(|proven| proven.reign));
+            let reigns: Vec<_> = self.reigns.iter().map(|proven| proven.reign).collect();
             return found.judge_parts([part(&reigns, self.from, running, state)], state);
         }
         let pairs = (self.reigns.iter().enumerate()).flat_map(|(n, b)| self.reigns[..n].iter().map(move |a| (a, b)));
@@ -391,13 +391,16 @@ impl Checker for Exclusion {
             );
         }
         let periods = overlap_periods(&proven, state.shape.holders());
-        let found = Vec::from_iter(periods.iter().filter_map(|period| {
-            let found = match period.reigns[..] {
-                [a, b] => self.split_brain(a, b, state)?,
-                _ => period.describe(&self.rival_writes, state),
-            };
-            Some(period.judge(found, state))
-        }));
+        let found: Vec<_> = periods
+            .iter()
+            .filter_map(|period| {
+                let found = match period.reigns[..] {
+                    [a, b] => self.split_brain(a, b, state)?,
+                    _ => period.describe(&self.rival_writes, state),
+                };
+                Some(period.judge(found, state))
+            })
+            .collect();
         let longest = found
             .iter()
             .map(|found| found.to - found.from)

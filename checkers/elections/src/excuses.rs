@@ -97,7 +97,14 @@ impl<'a> Excuse<'a> {
 
     /// Names the faults, for example `fault 2 (pause c1)`.
     pub fn names(&self) -> String {
-        let named = Vec::from_iter(self.faults.iter().take(MAX_NAMED).copied().map(name_of)).join(" and ");
+        let named = self
+            .faults
+            .iter()
+            .take(MAX_NAMED)
+            .copied()
+            .map(name_of)
+            .collect::<Vec<_>>()
+            .join(" and ");
         match self.faults.len().saturating_sub(MAX_NAMED) {
             0 => named,
             more => format!("{named} and {more} more"),
@@ -131,7 +138,7 @@ pub(crate) fn of_parts<'a, 'p>(
         let in_period = |hosts: &[Name], from, to, harm| {
             let fault = of_period(state, guarantee, reach, hosts, from, to);
             Excuse {
-                faults: Vec::from_iter(fault),
+                faults: fault.into_iter().collect(),
                 unexplained: fault.is_none().then_some(harm),
             }
         };
@@ -164,7 +171,7 @@ pub(crate) fn of_rows<'a>(state: &'a State, fact: &Fact, wrong: u64, all: u64) -
     let explained = (excuse.faults.iter()).fold(Nanos::ZERO, |sum, it| sum + longest_overlap(state, it).min(duration));
     let rate = all as f64 / duration.as_secs_f64();
     if excuse.is_complete() && wrong as f64 > 1.0 + rate * explained.as_secs_f64() {
-        let own = Vec::from_iter(reigns.iter().filter(|reign| fact.hosts.contains(&reign.host)));
+        let own: Vec<_> = reigns.iter().filter(|reign| fact.hosts.contains(&reign.host)).collect();
         let mut pairs = (own.iter().enumerate()).flat_map(|(n, new)| own[..n].iter().map(move |old| (old, new)));
         let too_long = pairs.find(|(old, new)| {
             let end = old.definitely_led_until().min(new.definitely_led_until()).time;
@@ -220,7 +227,7 @@ fn of_overlap<'a>(state: &'a State, guarantee: Guarantee, rivals: &Rivals, next:
         guarantee,
         rivals,
     };
-    let mut unused = Vec::from_iter(candidates(state, guarantee));
+    let mut unused: Vec<_> = candidates(state, guarantee).collect();
     let mut excuse = Excuse::default();
     let mut explained = Nanos::ZERO;
     while let Some((earliest, latest)) = next(explained) {
@@ -343,10 +350,12 @@ fn longest_overlap(state: &State, fault: &LoggedFault) -> Nanos {
 fn lost_contact(state: &State, rivals: &Rivals) -> Nanos {
     let since = |dst: &Name| {
         let servers = state.header.hosts.iter().filter(|host| host.is_replica());
-        let links = Vec::from_iter(servers.map(|server| Link {
-            src: server.name,
-            dst: *dst,
-        }));
+        let links: Vec<_> = servers
+            .map(|server| Link {
+                src: server.name,
+                dst: *dst,
+            })
+            .collect();
         let cuts_all = |fault: &&LoggedFault| {
             let is_cut = |link| fault.action.cut_links().is_some_and(|cut| cut.contains(link));
             !links.is_empty() && links.iter().all(|link| link.src == link.dst || is_cut(link))

@@ -70,7 +70,7 @@ impl Checker for FatalLines {
         }
         let describe = |group: &Group| {
             let (at, host, line) = &group.first;
-            let hosts = Vec::from_iter(group.hosts.iter().copied());
+            let hosts: Vec<_> = group.hosts.iter().copied().collect();
             let mut story = vec![format!("{host} logged (#{}): {line}", at.index)];
             if group.lines > 1 {
                 let hosts = count(hosts.len() as u64, "host", "hosts");

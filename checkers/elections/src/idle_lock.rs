@@ -104,16 +104,19 @@ pub(crate) fn find(state: &State, fault_free: Nanos) -> Option<Fact> {
         return None;
     }
     let quoted = &gaps[..gaps.len().min(QUOTED_GAPS)];
-    let mut story = Vec::from_iter(quoted.iter().flat_map(|Gap { host, from, to }| {
-        [
-            format!("{host} stepped down (#{}).", from.index),
-            format!("The next leader came {} later (#{}).", to.time - from.time, to.index),
-        ]
-    }));
+    let mut story: Vec<_> = quoted
+        .iter()
+        .flat_map(|Gap { host, from, to }| {
+            [
+                format!("{host} stepped down (#{}).", from.index),
+                format!("The next leader came {} later (#{}).", to.time - from.time, to.index),
+            ]
+        })
+        .collect();
     story.push("If the lock is taken for each run of a schedule, add the key job to the table observe.".into());
     let times = count(gaps.len() as u64, "time", "times");
     let title = format!("the leader gave up {times} without a fault, and nobody led for {idle} of {fault_free}");
-    let evidence = Vec::from_iter(quoted.iter().flat_map(|gap| [gap.from, gap.to]));
-    let hosts = Vec::from_iter(quoted.iter().map(|gap| gap.host));
+    let evidence: Vec<_> = quoted.iter().flat_map(|gap| [gap.from, gap.to]).collect();
+    let hosts: Vec<_> = quoted.iter().map(|gap| gap.host).collect();
     Some(fact(Guarantee::Stability, title, story, &evidence, &hosts))
 }

@@ -164,7 +164,10 @@ impl Checker for IsolatedWrites {
         };
         let mut verdict = self.findings.verdict(CHECKER.name, state, summary);
         let longest = self.longest.map(Nanos::as_secs_f64);
-        verdict.measurements = Vec::from_iter(longest.map(|time| figure("longest isolated writing", time, "s")));
+        verdict.measurements = longest
+            .map(|time| figure("longest isolated writing", time, "s"))
+            .into_iter()
+            .collect();
         verdict
     }
 }

@@ -98,7 +98,7 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
     if log.starts.last() == Some(&last) {
         title += ", and none until the end of the run";
     }
-    let hosts = Vec::from_iter(state.observed_hosts());
+    let hosts: Vec<_> = state.observed_hosts().collect();
     let from = last.time;
     let found = fact(Guarantee::Recovery, title, story, &evidence, &hosts).lasting(from, to);
     Ok(found.judge_parts([Part::Period { hosts, from, to }], state))

@@ -91,8 +91,8 @@ fn may_be_harmless(runs: &[JobRun], state: &State) -> bool {
 fn repeated_runs<'a>(all: &'a Runs, state: &State) -> Vec<(&'a str, Anomaly)> {
     let describe = |(key, runs): (&'a String, &Vec<JobRun>)| {
         let quoted = &runs[..runs.len().min(QUOTED_RUNS)];
-        let evidence = Vec::from_iter(quoted.iter().map(|run| run.started.at));
-        let hosts = Vec::from_iter(runs.iter().map(|run| run.host));
+        let evidence: Vec<_> = quoted.iter().map(|run| run.started.at).collect();
+        let hosts: Vec<_> = runs.iter().map(|run| run.host).collect();
         let story = quoted.iter().map(quote);
         let mut found = fact(
             Guarantee::ExactlyOnce,
@@ -124,7 +124,9 @@ fn repeated_rows<'a>(log: &'a JobLog, state: &State) -> Vec<(&'a str, Anomaly)> 
             continue;
         }
         let hosts = state.header.hosts.iter().map(|host| host.name);
-        let writers = Vec::from_iter(hosts.filter(|host| runs.iter().any(|run| run.writer == host.as_str())));
+        let writers: Vec<_> = hosts
+            .filter(|host| runs.iter().any(|run| run.writer == host.as_str()))
+            .collect();
         let hosts = match writers.is_empty() {
             true => state.observed_hosts().collect(),
             false => writers.clone(),
@@ -259,7 +261,7 @@ fn once(log: &JobLog, state: &State) -> Verdict {
     let of_rows = repeated_rows(log, state);
     let mut of_runs = Vec::new();
     // Only the strongest evidence of a repetition counts.
-    let mut known = BTreeSet::from_iter(of_rows.iter().map(|(key, _)| *key));
+    let mut known: BTreeSet<_> = of_rows.iter().map(|(key, _)| *key).collect();
     for runs in sources.clone() {
         of_runs.extend(
             repeated_runs(runs, state)
@@ -294,8 +296,8 @@ fn once(log: &JobLog, state: &State) -> Verdict {
             if let Some(why) = sources.clone().find_map(|runs| doubt_about_keys(runs, state)) {
                 return unknown(&why);
             }
-            let jobs = BTreeSet::from_iter(sources.flat_map(|runs| runs.keys()));
-            let repeated = BTreeSet::from_iter(of_runs.iter().map(|(key, _)| *key));
+            let jobs: BTreeSet<_> = sources.flat_map(|runs| runs.keys()).collect();
+            let repeated: BTreeSet<_> = of_runs.iter().map(|(key, _)| *key).collect();
             (jobs.len(), repeated.len())
         }
     };
@@ -347,13 +349,18 @@ fn alone(log: &JobLog, state: &State) -> Verdict {
         let why = "no line matched finished with the key of a job that had started: correct the table observe";
         return state.no_evidence_verdict(ALONE.name, Guarantee::ExclusiveWork, why);
     }
-    let found = Vec::from_iter(log.runs.iter().filter_map(|(key, runs)| {
-        let overlaps = runs.iter().enumerate().flat_map(|(n, first)| {
-            let is_during = move |second: &&JobRun| first.finished.is_some_and(|end| second.started.at < end.at);
-            (runs[n + 1..].iter().take_while(is_during)).filter_map(move |second| overlap(key, first, second, state))
-        });
-        Some((key.as_str(), overlaps.min_by_key(Anomaly::rank)?))
-    }));
+    let found: Vec<_> = log
+        .runs
+        .iter()
+        .filter_map(|(key, runs)| {
+            let overlaps = runs.iter().enumerate().flat_map(|(n, first)| {
+                let is_during = move |second: &&JobRun| first.finished.is_some_and(|end| second.started.at < end.at);
+                (runs[n + 1..].iter().take_while(is_during))
+                    .filter_map(move |second| overlap(key, first, second, state))
+            });
+            Some((key.as_str(), overlaps.min_by_key(Anomaly::rank)?))
+        })
+        .collect();
     let summary = match found.len() as u64 {
         0 => "no job ran on two hosts at the same time".to_string(),
         n => format!("{} on two hosts at the same time", count(n, "job ran", "jobs ran")),

@@ -172,7 +172,10 @@ pub fn rules() -> String {
     let mut text = String::from("| fact | guarantee | severity | excuse |\n|---|---|---|---|\n");
     for (kind, weight, reach, fact) in TABLE {
         let broken = Guarantee::ALL.into_iter().filter(|it| kind.can_break(*it));
-        let broken = Vec::from_iter(broken.map(|it| format!("`{}`", it.name()))).join(", ");
+        let broken = broken
+            .map(|it| format!("`{}`", it.name()))
+            .collect::<Vec<_>>()
+            .join(", ");
         let severity = match weight {
             Weight::Violation => "violation",
             Weight::Promised => "as promised",

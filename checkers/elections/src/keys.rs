@@ -58,14 +58,16 @@ pub(crate) fn merge(
     let scoped = verdicts
         .iter_mut()
         .filter_map(|verdict| Some((scope(&verdict.checker)?, verdict)));
-    let mut tallies = Vec::from_iter(scoped.map(|(scope, of_run)| (scope, of_run, Tally::default())));
+    let mut tallies: Vec<_> = scoped
+        .map(|(scope, of_run)| (scope, of_run, Tally::default()))
+        .collect();
     if history.has_too_many_keys() {
         for (_, of_run, _) in tallies {
             *of_run = Verdict::unknown(&of_run.checker, too_many_keys());
         }
         return;
     }
-    let required = BTreeSet::from_iter(history.holders().required_keys());
+    let required: BTreeSet<_> = history.holders().required_keys().collect();
     for key in history.keys() {
         let events = &history.changes_of(key);
         let may_be_deleted = !history.holders().is_declared(key) && was_given_up_without_fault(events, state);
@@ -223,7 +225,7 @@ impl Tally {
 /// Counts `others`, and names the first of them: `2 more keys: 1, 5`.
 pub(crate) fn name_others<'a>(others: impl Iterator<Item = &'a str> + Clone, one: &str, many: &str) -> Option<String> {
     let number = others.clone().count();
-    let named = Vec::from_iter(others.take(NAMED_KEYS)).join(", ");
+    let named = others.take(NAMED_KEYS).collect::<Vec<_>>().join(", ");
     let rest = if number > NAMED_KEYS { " and others" } else { "" };
     let noun = if number == 1 { one } else { many };
     (number > 0).then(|| format!("{number} more {noun}: {named}{rest}"))

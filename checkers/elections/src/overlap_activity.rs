@@ -46,7 +46,11 @@ impl RivalWrites {
         state: &State,
     ) -> OverlapActivity {
         let mut activity = OverlapActivity::default();
-        let ages = BTreeMap::from_iter(reigns.iter().enumerate().map(|(age, (reign, ..))| (*reign, age)));
+        let ages: BTreeMap<_, _> = reigns
+            .iter()
+            .enumerate()
+            .map(|(age, (reign, ..))| (*reign, age))
+            .collect();
         for (age, &(reign, ..)) in reigns.iter().enumerate() {
             let writes = self.counts.range((reign, 0)..(reign + 1, 0));
             let stale = writes.filter(|((_, other), _)| ages.get(other) > Some(&age));

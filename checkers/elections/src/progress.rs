@@ -100,7 +100,7 @@ fn find_majority(state: &State) -> Option<Majority> {
     } else {
         1
     };
-    let is_healthy = Vec::from_iter(voters.iter().map(|voter| faults.is_healthy(*voter)));
+    let is_healthy: Vec<_> = voters.iter().map(|voter| faults.is_healthy(*voter)).collect();
     let is_connected = |host, group: &[Name]| group.iter().all(|other| faults.are_connected(host, *other));
     let group_from = |first: usize| {
         let mut group = Vec::with_capacity(voters.len());

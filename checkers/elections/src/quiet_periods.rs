@@ -79,7 +79,7 @@ impl QuietPeriods {
     /// Returns one anomaly for each quiet period without a leader.
     pub fn anomalies(&self, state: &State) -> Vec<Anomaly> {
         let bound = state.max_recovery_time().unwrap_or(Nanos::MAX);
-        let hosts = Vec::from_iter(state.observed_hosts());
+        let hosts: Vec<_> = state.observed_hosts().collect();
         let describe = |(since, answers): &(Position, Vec<Position>)| {
             let last = *answers.iter().max().unwrap_or(since);
             let mut evidence = [&answers[..], &[*since]].concat();

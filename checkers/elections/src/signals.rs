@@ -47,10 +47,10 @@ struct Signals {
 
 impl Signals {
     fn quote(&self, key: SignalKey) -> Option<String> {
-        let mut lines = Vec::from_iter(self.nearest.get(&key)?.values());
+        let mut lines: Vec<_> = self.nearest.get(&key)?.values().into_iter().collect();
         lines.sort();
         let quoted = lines.iter().take(QUOTED_LINES).map(|(_, line)| format!("'{line}'"));
-        Some(Vec::from_iter(quoted).join(", "))
+        Some(quoted.collect::<Vec<_>>().join(", "))
     }
 
     fn unmatched_line(&self, key: SignalKey, name: &str, pattern: &str, observe: &Observe) -> String {

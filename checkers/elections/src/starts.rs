@@ -57,7 +57,7 @@ impl Checker for Starts {
             );
             return Verdict::new(CHECKER.name, summary, Vec::new());
         }
-        let hosts = Vec::from_iter(self.open.keys().copied());
+        let hosts: Vec<_> = self.open.keys().copied().into_iter().collect();
         let bound = state.max_recovery_time().unwrap_or_default();
         let names = name::format_list(hosts.clone());
         let pattern = state.header.plan.deploy.judged_signal();
@@ -83,7 +83,7 @@ impl Checker for Starts {
             .open
             .iter()
             .map(|(host, at)| format!("{host} started (#{}), and {sign}.", at.index));
-        let evidence = Vec::from_iter(self.open.values().copied().chain([*healed, *end]));
+        let evidence: Vec<_> = self.open.values().copied().chain([*healed, *end]).collect();
         let found =
             fact(Guarantee::Recovery, title, starts.collect(), &evidence, &hosts).lasting(healed.time, end.time);
         // A scorecard has a run without faults, which shows a wrong pattern.

@@ -149,7 +149,13 @@ impl State {
             caught_steps: CaughtSteps::default(),
             invariants: Vec::new(),
             receiver: header.plan.receiver(&header.hosts),
-            server_kinds: Vec::from_iter(header.plan.deploy.server_kinds().into_iter().map(|kind| kind.hosts)),
+            server_kinds: header
+                .plan
+                .deploy
+                .server_kinds()
+                .into_iter()
+                .map(|kind| kind.hosts)
+                .collect(),
             grants: Rc::default(),
             writes: Rc::default(),
             clients: ClientLog::default(),

@@ -83,7 +83,7 @@ fn bound(state: &State) -> Nanos {
 fn earlier_holders(reign: usize, state: &State) -> Vec<&ReignInterval> {
     let reigns = state.beliefs.reigns();
     let is_open = |old: &&ReignInterval| (old.end.as_ref()).is_none_or(|(end, _)| *end > reigns[reign].first_evidence);
-    let mut holders = Vec::from_iter(reigns[..reign].iter().filter(is_open));
+    let mut holders: Vec<_> = reigns[..reign].iter().filter(is_open).collect();
     holders.sort_by_key(|old| std::cmp::Reverse(old.definitely_led_until()));
     holders.truncate(state.shape.holders());
     holders
@@ -391,7 +391,7 @@ impl Checker for StepDown {
             .max()
             .unwrap_or_default();
         let late = self.stretches().filter(|stretch| self.is_anomaly(stretch, state));
-        let mut found = Vec::from_iter(late.map(|stretch| (stretch.reign, stretch.judge(state))));
+        let mut found: Vec<_> = late.map(|stretch| (stretch.reign, stretch.judge(state))).collect();
         // Each reign is reported once.
         found.sort_by_key(|(reign, found)| (*reign, found.rank()));
         found.dedup_by_key(|(reign, _)| *reign);

@@ -242,7 +242,7 @@ fn keys_of(victim: Name, holders: &Holders, state: &State) -> BTreeSet<String> {
         true => state.beliefs.believes_it_leads(victim),
         false => state.shape.has_steady_jobs() && holders.last_worker(state.observed_hosts()) == Some(victim),
     };
-    BTreeSet::from_iter(leads.then(String::new))
+    leads.then(String::new).into_iter().collect()
 }
 
 impl Takeovers {
@@ -347,20 +347,21 @@ impl Checker for Takeovers {
                 _ => removal.update(event, holders, state),
             }
         }
-        for removal in Vec::from_iter(
-            self.open
-                .extract_if(.., |it| it.keys.is_empty() || it.faults.is_empty()),
-        ) {
+        for removal in self
+            .open
+            .extract_if(.., |it| it.keys.is_empty() || it.faults.is_empty())
+            .collect::<Vec<_>>()
+        {
             self.close(removal, event.time, state);
         }
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
         // Only the whole run shows whether its keys are the locks of single jobs.
-        let required = BTreeSet::from_iter(self.holders.iter().flat_map(Holders::required_keys));
+        let required: BTreeSet<_> = self.holders.iter().flat_map(Holders::required_keys).collect();
         let counts = |key: &String| !state.shape.is_keyed() || required.contains(key.as_str());
         let missed = self.missed.drain(..).filter(|(keys, _)| keys.iter().any(counts));
-        let found = Vec::from_iter(missed.map(|(_, found)| found.judge(state)));
+        let found: Vec<_> = missed.map(|(_, found)| found.judge(state)).into_iter().collect();
         let counts = [
             (WITHOUT_TAKEOVER, found.len() as u64),
             (WITHOUT_MAJORITY, self.without_majority),

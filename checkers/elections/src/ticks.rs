@@ -30,7 +30,7 @@ fn missed(&(tick, [due, closed]): &Past, state: &State) -> Fact {
         format!("No replica started it, then or later (#{}).", closed.index),
     ];
     let title = format!("the job of {} was missed", tick.opening.tick);
-    let hosts = Vec::from_iter(state.observed_hosts());
+    let hosts: Vec<_> = state.observed_hosts().collect();
     fact(Guarantee::Recovery, title, story, &[due, closed], &hosts).of_kind(Kind::MissedTick)
 }
 
@@ -69,7 +69,7 @@ fn stall(past: &[Past], log: &JobLog, state: &State) -> Option<Fact> {
         ),
     ];
     let title = "no job ran again after all faults were healed";
-    let hosts = Vec::from_iter(state.observed_hosts());
+    let hosts: Vec<_> = state.observed_hosts().collect();
     let found = fact(Guarantee::Recovery, title.into(), story, &[*last], &hosts);
     Some(found.lasting(last.time, end.time))
 }
@@ -79,16 +79,22 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     if !state.phases.contains_key(&RunPhase::Faults) {
         return unknown("the run ended before its faults");
     }
-    let mut past = Vec::from_iter((log.ticks.ticks.iter()).filter_map(|it| Some((it, [it.due?, it.closed?]))));
+    let mut past: Vec<_> = (log.ticks.ticks.iter())
+        .filter_map(|it| Some((it, [it.due?, it.closed?])))
+        .collect();
     // A replica whose clock was ahead may have run such a job early.
     let skewed = state.fault_log.faults().iter().find(|it| it.kind == FaultKind::Clock);
     past.retain(|(tick, [due, _])| {
         !(tick.jobs.is_empty() && tick.opening.frequent && skewed.is_some_and(|fault| fault.from < due.time))
     });
-    let without_job = Vec::from_iter(past.iter().filter(|(tick, _)| tick.jobs.is_empty()));
+    let without_job: Vec<_> = past.iter().filter(|(tick, _)| tick.jobs.is_empty()).collect();
     let found = match stall(&past, log, state) {
         Some(stall) => vec![stall],
-        None => Vec::from_iter(without_job.iter().map(|it| missed(it, state)).chain(unfinished(&past))),
+        None => without_job
+            .iter()
+            .map(|it| missed(it, state))
+            .chain(unfinished(&past))
+            .collect::<Vec<_>>(),
     };
     if found.is_empty() && !state.phases.contains_key(&RunPhase::Final) {
         return unknown("the run ended before its last tick");

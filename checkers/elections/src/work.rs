@@ -198,7 +198,7 @@ impl<'a> Overlap<'a> {
                 "If any replica may work, but one at a time, set shape = \"turns\": see `splitbrain man turns`.".into(),
             );
         }
-        let mut evidence = Vec::from_iter(proof.iter().map(|(_, line)| line.at));
+        let mut evidence: Vec<_> = proof.iter().map(|(_, line)| line.at).collect();
         let mut deposed = proof[hosts.len()..].iter().filter_map(|(shift, line)| {
             let (at, why) = shift.deposed.filter(|(at, _)| *at < line.at)?;
             Some((shift.host, at, why))
@@ -213,9 +213,12 @@ impl<'a> Overlap<'a> {
         let signal = state.header.plan.deploy.judged_signal();
         let pattern = signal.and_then(|signal| signal.work.as_deref()).unwrap_or_default();
         let time = describe_duration(self.duration(state), self.lasts(state));
-        let kinds = BTreeSet::from_iter(proof.iter().filter_map(|(_, line)| line.text.as_deref()));
+        let kinds: BTreeSet<_> = proof.iter().filter_map(|(_, line)| line.text.as_deref()).collect();
         let mut title = match is_of_writes {
-            true => format!("{names} {all} ran {} {time}", Vec::from_iter(kinds).join(" or ")),
+            true => format!(
+                "{names} {all} ran {} {time}",
+                kinds.into_iter().collect::<Vec<_>>().join(" or ")
+            ),
             false => format!("{names} {all} did the work '{pattern}' {time}"),
         };
         if state.shape.holders() > 1 {

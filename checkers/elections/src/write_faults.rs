@@ -76,7 +76,9 @@ impl WriteFaults {
                 "a write of {host} was held for {time}, and no successor took over its work"
             ));
         }
-        let late = Vec::from_iter(with_rivals(catch).filter(|(own, _)| own.write.ended >= released.time));
+        let late: Vec<_> = with_rivals(catch)
+            .filter(|(own, _)| own.write.ended >= released.time)
+            .collect();
         let accepted = late.iter().filter(|(own, _)| own.write.is_accepted());
         let harm = accepted.map(|(own, rival)| accepted_late(own, rival, [held, released], state));
         if let Some(worst) = harm.min_by_key(Anomaly::rank) {

@@ -163,12 +163,12 @@ impl WriteLog {
         let unjudged =
             (self.unjudged > 0).then(|| count(self.unjudged, "write has", "writes have") + " no known outcome");
         let unread = self.lost.as_ref().or(self.unreadable.as_ref()).map(describe);
-        String::from_iter(unjudged.iter().chain(&unread).map(|it| format!("; {it}")))
+        unjudged.iter().chain(&unread).map(|it| format!("; {it}")).collect()
     }
 
     /// The same, after the number of jobs that ran twice if these writes took effect.
     pub fn caveats_of_jobs(&self) -> String {
-        match BTreeSet::from_iter(self.doubtful_jobs().map(|(job, _)| job)).len() as u64 {
+        match self.doubtful_jobs().map(|(job, _)| job).collect::<BTreeSet<_>>().len() as u64 {
             0 => self.caveats(),
             jobs => format!(
                 "; {} have run twice{}",
@@ -198,18 +198,22 @@ impl WriteLog {
                     && !it.went_to_dead_server(faults);
                 it.unjudged_kind.is_none() || it.is_undecided || may_have_added || !has_fault_before(it.ended)
             };
-            Vec::from_iter(all.iter().filter(counts)).windows(2).find_map(|pair| {
-                let from = pair[0].sent - REACTION;
-                let to = pair[1].ended;
-                let is_retry = !pair[1].adds && faults.faults().iter().any(|fault| fault.is_active_in(from, to));
-                let (host, kind) = pair.iter().find_map(|it| Some((it.host, it.unjudged_kind.as_ref()?)))?;
-                (is_strict || !is_retry).then(|| {
-                    format!(
-                        "job {job} may have run twice, because no answer shows whether the {kind} of {host} took \
+            all.iter()
+                .filter(counts)
+                .collect::<Vec<_>>()
+                .windows(2)
+                .find_map(|pair| {
+                    let from = pair[0].sent - REACTION;
+                    let to = pair[1].ended;
+                    let is_retry = !pair[1].adds && faults.faults().iter().any(|fault| fault.is_active_in(from, to));
+                    let (host, kind) = pair.iter().find_map(|it| Some((it.host, it.unjudged_kind.as_ref()?)))?;
+                    (is_strict || !is_retry).then(|| {
+                        format!(
+                            "job {job} may have run twice, because no answer shows whether the {kind} of {host} took \
                          effect for it: {REMEDY}"
-                    )
+                        )
+                    })
                 })
-            })
         })
     }
 
@@ -225,14 +229,18 @@ impl WriteLog {
     /// Quotes the kinds that have the most sequences of three letters in common with `pattern`.
     fn nearest(&self, pattern: &str) -> String {
         let wanted = pattern.to_lowercase();
-        let mut kinds = Vec::from_iter(&self.kinds);
-        let wanted = BTreeSet::from_iter(wanted.as_bytes().windows(3));
+        let mut kinds: Vec<_> = self.kinds.iter().collect();
+        let wanted: BTreeSet<_> = wanted.as_bytes().windows(3).into_iter().collect();
         kinds.sort_by_cached_key(|kind| {
             let kind = kind.to_lowercase();
             let shared = kind.as_bytes().windows(3).filter(|part| wanted.contains(part));
             Reverse(shared.count())
         });
-        let quoted = Vec::from_iter(kinds.iter().take(QUOTED_KINDS).map(|kind| format!("'{kind}'")));
+        let quoted: Vec<_> = kinds
+            .iter()
+            .take(QUOTED_KINDS)
+            .map(|kind| format!("'{kind}'"))
+            .collect();
         match quoted.is_empty() {
             true => "no request was read".to_string(),
             false => format!("the nearest requests, without their values, are {}", quoted.join(", ")),

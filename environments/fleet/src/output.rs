@@ -115,7 +115,7 @@ impl Output {
 
     /// Consumes the output so far, and returns its last line.
     pub fn last_line(&self) -> Option<String> {
-        let bytes = Vec::from_iter(self.frames.try_iter().flatten());
+        let bytes: Vec<_> = self.frames.try_iter().flatten().collect();
         let text = String::from_utf8_lossy(&bytes);
         text.lines()
             .rfind(|line| !line.trim().is_empty())
@@ -137,7 +137,7 @@ mod tests {
             (false, "st"),
         ];
         let lines = whole_lines(frames.into_iter().map(|(is_error, text)| (is_error, text.into())));
-        assert_eq!(Vec::from_iter(lines), ["leader\n", "warning\n", "last\n", "bye\n"]);
+        assert_eq!(lines.collect::<Vec<_>>(), ["leader\n", "warning\n", "last\n", "bye\n"]);
     }
 
     #[test]
@@ -150,6 +150,6 @@ mod tests {
         assert_eq!(merged.frames.recv().unwrap(), "other\n");
         main.send("der\n".into()).unwrap();
         drop(main);
-        assert_eq!(Vec::from_iter(merged.frames.iter().flatten()), b"leader\n");
+        assert_eq!(merged.frames.iter().flatten().collect::<Vec<_>>(), b"leader\n");
     }
 }

@@ -141,13 +141,16 @@ impl Executor {
         hosts: &[Name],
         work: impl Fn(&mut ImpairedHost, &mut ProcessTable) -> Result<String, String>,
     ) -> Result<Vec<Proof>, String> {
-        let results = Vec::from_iter(hosts.iter().map(|host| {
-            let (impaired, table) = self.impaired(*host);
-            Ok(Proof::new(
-                host,
-                work(impaired, table).map_err(|why| format!("{host}: {why}"))?,
-            ))
-        }));
+        let results: Vec<_> = hosts
+            .iter()
+            .map(|host| {
+                let (impaired, table) = self.impaired(*host);
+                Ok(Proof::new(
+                    host,
+                    work(impaired, table).map_err(|why| format!("{host}: {why}"))?,
+                ))
+            })
+            .collect();
         results.into_iter().collect()
     }
 

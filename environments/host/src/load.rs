@@ -101,7 +101,10 @@ impl MachineUsage {
     fn parse(stat: &str, meminfo: &str) -> MachineUsage {
         let numbers = |text: &str, name| {
             let line = text.lines().find_map(|line| line.strip_prefix(name));
-            Vec::from_iter(line.unwrap_or_default().split(' ').flat_map(str::parse::<u64>))
+            line.unwrap_or_default()
+                .split(' ')
+                .flat_map(str::parse::<u64>)
+                .collect::<Vec<_>>()
         };
         // The first eight columns add up to the total. The fourth column is the idle time without waits for disks.
         // The second column also counts as idle, because it is the time of processes with a low priority.

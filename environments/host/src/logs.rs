@@ -331,11 +331,10 @@ impl BoundedFile {
 pub fn read_timed_lines(run_dir: &Path, hosts: &[Name], mut receive: impl FnMut(Name, &str, Nanos, &str)) {
     let folder = Some(run_dir.join("logs")).filter(|folder| !folder.is_symlink());
     let entries = folder.into_iter().flat_map(fs::read_dir).flatten().flatten();
-    let mut paths = Vec::from_iter(
-        entries
-            .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()))
-            .map(|entry| entry.path()),
-    );
+    let mut paths: Vec<_> = entries
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()))
+        .map(|entry| entry.path())
+        .collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == TIMED_EXTENSION));
     paths.sort();
     for path in paths {
@@ -409,7 +408,7 @@ fn follows_error(line: &str) -> bool {
 fn last_words(text: &str) -> Option<String> {
     let lines = text.lines().take_while(|line| !line.starts_with("goroutine "));
     let lines = lines.filter(|line| !line.starts_with('\t') && !line.trim().is_empty());
-    let mut lines = Vec::from_iter(lines.filter(|line| !line.starts_with(RECORDED_LINE)));
+    let mut lines: Vec<_> = lines.filter(|line| !line.starts_with(RECORDED_LINE)).collect();
     // Without a frame, indented lines can be the message itself.
     if let Some(error) = lines.iter().rposition(|line| !follows_error(line))
         && lines[error + 1..].iter().any(|it| it.trim_start().starts_with("at "))
@@ -452,7 +451,7 @@ mod tests {
             log.writer().unwrap().write_all(part.as_bytes()).unwrap();
             log.total_bytes_logged();
         }
-        assert_eq!(Vec::from_iter(lines.try_iter()), ["one", &long, "two"]);
+        assert_eq!(lines.try_iter().collect::<Vec<_>>(), ["one", &long, "two"]);
     }
 
     #[test]

@@ -107,7 +107,7 @@ mod tests {
             is_under_test: true,
         };
         let found = of_process(&process, &["s1".into(), "s2".into()]);
-        let found = Vec::from_iter(found.iter().map(|it| (it.host.as_str(), it.port)));
+        let found: Vec<_> = found.iter().map(|it| (it.host.as_str(), it.port)).collect();
         assert_eq!(
             found,
             [

@@ -170,7 +170,13 @@ impl LiveWorld {
             });
         }
         taps.start(backend.as_ref(), &clock, &mailbox)?;
-        let names = Vec::from_iter(backend.cluster_layout().host_locations.keys().map(Name::to_string));
+        let names: Vec<_> = backend
+            .cluster_layout()
+            .host_locations
+            .keys()
+            .map(Name::to_string)
+            .into_iter()
+            .collect();
         let mut endpoints = BTreeMap::<_, BTreeSet<_>>::new();
         for process in processes.iter().filter(|process| process.is_under_test) {
             for endpoint in endpoints::of_process(process, &names) {
@@ -316,7 +322,7 @@ impl World for LiveWorld {
     }
 
     fn start_obstacles(&self) -> Vec<(Name, String)> {
-        Vec::from_iter(lock(&self.start_log).obstacles.clone())
+        lock(&self.start_log).obstacles.clone().into_iter().collect()
     }
 
     fn unreachable_endpoints(&mut self) -> Vec<String> {

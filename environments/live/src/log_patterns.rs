@@ -45,7 +45,7 @@ pub(crate) fn matcher(
     clock: Clock,
     mailbox: Arc<Mailbox>,
 ) -> impl FnMut(&str) + Send + use<> {
-    let mut patterns = Vec::from_iter(patterns.iter().map(|pattern| (pattern.clone(), 0)));
+    let mut patterns: Vec<_> = patterns.iter().map(|pattern| (pattern.clone(), 0)).collect();
     let mut fatal_lines = 0;
     move |line| {
         let received_at = clock.now();
@@ -87,7 +87,7 @@ mod tests {
             receive("ax");
             receive(&"x".repeat(MAX_CHARACTERS + 1));
         }
-        let items = Vec::from_iter(std::iter::from_fn(|| mailbox.take_oldest_event(Instant::now())));
+        let items: Vec<_> = std::iter::from_fn(|| mailbox.take_oldest_event(Instant::now())).collect();
         let expected = "x".repeat(MAX_CHARACTERS);
         assert_eq!(items.len(), MAX_MATCHES as usize);
         assert!((items.iter()).all(|item| matches!(&item.event, WorldEvent::Logged { line, .. } if *line == expected)));

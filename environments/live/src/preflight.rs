@@ -87,7 +87,7 @@ pub fn check(backend: &dyn HostBackend, requirements: &Requirements) -> Result<P
 pub(crate) fn unreachable(backend: &dyn HostBackend, endpoints: &BTreeMap<Name, BTreeSet<Endpoint>>) -> Vec<String> {
     let processes = endpoints.keys().filter_map(|host| Process::start(backend, *host).ok());
     let request = |host| Request::Reach(endpoints[&host].clone());
-    request_all(backend, &mut Vec::from_iter(processes), request).map_or(Vec::new(), |report| report.problems)
+    request_all(backend, &mut processes.collect::<Vec<_>>(), request).map_or(Vec::new(), |report| report.problems)
 }
 
 /// Answers the requests on standard input until the input ends.
@@ -120,7 +120,7 @@ pub fn serve_preflight_requests() -> io::Result<()> {
                 findings.problems.extend(errors.into_iter().flatten());
             }
             Request::Reach(endpoints) => {
-                let problems = map_concurrently(&Vec::from_iter(endpoints), Endpoint::problem);
+                let problems = map_concurrently(&endpoints.into_iter().collect::<Vec<_>>(), Endpoint::problem);
                 findings.problems.extend(problems.into_iter().flatten());
             }
             Request::Close => listeners.clear(),

@@ -28,7 +28,7 @@ impl Samples {
         let shape = format!(
             "{:?} {:.100}",
             write.outcome,
-            String::from_iter(words.take(SHAPE_WORDS))
+            words.take(SHAPE_WORDS).collect::<String>()
         );
         let mut shapes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let has_room = shapes.len() < MAX_SHAPES || shapes.contains_key(&shape);

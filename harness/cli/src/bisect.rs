@@ -63,7 +63,12 @@ fn format_bisection(bisection: &Bisection) -> String {
         Some(kind) => format!("no tested version is free of the {kind}: list older or newer versions\n"),
         None if !bisection.ignored_hazards.is_empty() => format!(
             "the runs have hazards ({}), which count only with --fail-on hazard\n",
-            Vec::from_iter(bisection.ignored_hazards.iter().map(String::as_str)).join(", ")
+            bisection
+                .ignored_hazards
+                .iter()
+                .map(String::as_str)
+                .collect::<Vec<_>>()
+                .join(", ")
         ),
         None if has_good => "no tested version shows an anomaly: check the plan, or lower --min-rate\n".to_string(),
         None => "no version has a result\n".to_string(),

@@ -13,7 +13,10 @@ use std::process::ExitCode;
 
 /// Prints the tab completion script for `shell`.
 pub fn print_completion_script(shell: clap_complete::Shell) -> Result<ExitCode, Failure> {
-    let systems = Vec::from_iter(splitbrain_systems::all_systems().iter().map(|system| system.manifest()));
+    let systems: Vec<_> = splitbrain_systems::all_systems()
+        .iter()
+        .map(|system| system.manifest())
+        .collect();
     let add_values = |arg: Arg| match values(arg.get_id().as_str(), &systems) {
         values if values.is_empty() || !arg.get_action().takes_values() => arg,
         values => arg.value_parser(PossibleValuesParser::new(values)),

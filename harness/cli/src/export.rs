@@ -101,9 +101,12 @@ pub fn export(args: &ExportArgs) -> Result<ExitCode, Failure> {
         folders.extend(folders_of(group, &files)?);
     }
     files.retain(|(path, _)| folders.iter().any(|folder| path.starts_with(folder)));
-    let files = Vec::from_iter(files.into_iter().map(|(path, content)| (args.to.join(path), content)));
+    let files: Vec<_> = files
+        .into_iter()
+        .map(|(path, content)| (args.to.join(path), content))
+        .collect();
     let is_current = |(path, content): &&(PathBuf, Vec<u8>)| fs::read(path).is_ok_and(|old| old == *content);
-    let changed = Vec::from_iter(files.iter().filter(|file| !is_current(file)));
+    let changed: Vec<_> = files.iter().filter(|file| !is_current(file)).collect();
     if let Some((path, _)) = changed
         .iter()
         .find(|(path, _)| !args.force && path.symlink_metadata().is_ok())
@@ -117,15 +120,21 @@ pub fn export(args: &ExportArgs) -> Result<ExitCode, Failure> {
         let failed = |error| Failure::harness_error(format!("failed to write {}: {error}", path.display()));
         replace(path, content).map_err(failed)?;
     }
-    print(&String::from_iter(
-        files.iter().map(|(path, _)| format!("{}\n", path.display())),
-    ))?;
+    print(
+        &files
+            .iter()
+            .map(|(path, _)| format!("{}\n", path.display()))
+            .collect::<String>(),
+    )?;
     Ok(ExitCode::SUCCESS)
 }
 
 fn all_files(programs: &Files) -> Vec<(PathBuf, Vec<u8>)> {
     let file = |path: String, content: &[u8]| (PathBuf::from(path), content.to_vec());
-    let mut files = Vec::from_iter(SHIPPED.iter().map(|(path, content)| file(path.to_string(), content)));
+    let mut files: Vec<_> = SHIPPED
+        .iter()
+        .map(|(path, content)| file(path.to_string(), content))
+        .collect();
     files.extend((NAMED_PLANS.iter()).map(|plan| file(format!("plans/{}.toml", plan.name), plan.text.as_bytes())));
     for (path, content) in programs.iter() {
         files.push(file(format!("programs/{path}"), content));

@@ -118,7 +118,9 @@ pub fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
     };
     write(&args.output, &answer.plan)?;
     let logs = main.logs.iter().filter(|_| !answer.is_complete());
-    let mut more = String::from_iter(logs.map(|logs| format!("The logs are in {}.\n", logs.display())));
+    let mut more: String = logs
+        .map(|logs| format!("The logs are in {}.\n", logs.display()))
+        .collect();
     if !discoveries.is_empty() {
         more += &format!("It tests the service {}.\n", escape_lines(&main.service));
     }
@@ -213,7 +215,11 @@ fn how_to_pick(args: &InitArgs, question: &Question, answer: &Answer) -> String 
     if question.choices.len() <= usize::from(answer.times.is_some()) {
         return String::new();
     }
-    let mut text = String::from_iter(answer.pick.map(|pick| format!("The plan has choice {}. ", pick.choice)));
+    let mut text: String = answer
+        .pick
+        .map(|pick| format!("The plan has choice {}. ", pick.choice))
+        .into_iter()
+        .collect();
     text += "To select another one: splitbrain init --pick N";
     for (flag, path, default) in [
         ("store", &args.store, "store"),
@@ -246,19 +252,26 @@ fn report(args: &InitArgs, question: &Question, answer: &Answer, more: &str) -> 
             "locks": question.locks,
         }));
     }
-    let verdict = String::from_iter(answer.verdict.iter().map(|it| {
-        let seconds = it.seconds;
-        let validity = serde_json::json!(it.validity);
-        let summary = escape_lines(&it.summary);
-        let validity = validity.as_str().unwrap_or_default();
-        format!("The verdict of this plan for the {seconds} s before the first fault is {validity}: {summary}\n")
-    }));
+    let verdict: String = answer
+        .verdict
+        .iter()
+        .map(|it| {
+            let seconds = it.seconds;
+            let validity = serde_json::json!(it.validity);
+            let summary = escape_lines(&it.summary);
+            let validity = validity.as_str().unwrap_or_default();
+            format!("The verdict of this plan for the {seconds} s before the first fault is {validity}: {summary}\n")
+        })
+        .collect();
     let state = match &answer.times {
         Some(_) if !answer.is_complete() => format!("{verdict}The plan {file} proves nothing yet. Correct it. Then"),
         Some(times) => format!("{verdict}{times}\nThe plan is {file}. Next"),
         None => format!("The plan {file} needs a signal. Then"),
     };
-    let seen = String::from_iter(bug.map(|(_, command)| format!("This run shows what was seen: {command}\n")));
+    let seen: String = bug
+        .map(|(_, command)| format!("This run shows what was seen: {command}\n"))
+        .into_iter()
+        .collect();
     print(&format!(
         "\n{}\n{state}: splitbrain test {plan}\n{seen}{more}",
         answer.signal
@@ -317,11 +330,13 @@ fn ask(args: &InitArgs, question: &str) -> Option<String> {
 
 /// Returns the index of the discovery for the main plan. A coordination service does not replace its application.
 fn select(args: &InitArgs, discoveries: &[Discovery]) -> usize {
-    let proven = Vec::from_iter((0..discoveries.len()).filter(|n| discoveries[*n].is_complete()));
+    let proven: Vec<_> = (0..discoveries.len())
+        .filter(|n| discoveries[*n].is_complete())
+        .collect();
     let preferred = proven.iter().find(|n| !discoveries[**n].is_coordination_service());
     let preferred = preferred.copied().unwrap_or(0);
     let name = |n: &usize| escape_lines(&discoveries[*n].service).to_string();
-    let names = Vec::from_iter(proven.iter().map(name)).join(", ");
+    let names = proven.iter().map(name).collect::<Vec<_>>().join(", ");
     let question = format!(
         "These services have an election: {names}. Which one? [{}]",
         name(&preferred)

@@ -87,7 +87,7 @@ fn listed(entry: &Entry) -> Listed<'_> {
 
 fn list(entries: &[&Entry], as_json: bool) -> Result<(), Failure> {
     match as_json {
-        true => print_json(&Vec::from_iter(entries.iter().copied().map(listed))),
+        true => print_json(&entries.iter().copied().map(listed).collect::<Vec<_>>()),
         false => print(&text::format_list(entries)),
     }
 }

@@ -136,7 +136,7 @@ fn as_text(kind: ListTopic, args: &ListArgs) -> Result<String, Failure> {
                 let id = run.matrix.as_ref().filter(|_| is_grouped).unwrap_or(&run.id);
                 groups.entry(id).or_default().push(run.as_ref());
             }
-            let mut rows = Vec::from_iter(groups.into_iter().map(|(id, runs)| run_row(id, &runs)));
+            let mut rows: Vec<_> = groups.into_iter().map(|(id, runs)| run_row(id, &runs)).collect();
             rows.sort_by(|a, b| a[1].cmp(&b[1]));
             format_terminal_table(&head, rows)
         }
@@ -152,7 +152,7 @@ fn as_json(kind: ListTopic, args: &ListArgs) -> Result<Value, Failure> {
             .collect(),
         ListTopic::Plans => {
             let keys = ["name", "system", "environment", "what"];
-            let object = |row: [String; 4]| Value::from_iter(keys.into_iter().zip(row));
+            let object = |row: [String; 4]| keys.into_iter().zip(row).collect::<Value>();
             named_plans()?.into_iter().map(object).collect()
         }
         ListTopic::Scenarios => (Scenarios::read(&args.scenarios.folders)?.list())

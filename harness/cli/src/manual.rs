@@ -128,7 +128,7 @@ impl Writer {
             Event::End(TagEnd::Table) => {
                 let mut rows = take(&mut self.rows).into_iter();
                 let head = rows.next().unwrap_or_default();
-                self.page += &format_terminal_table(&Vec::from_iter(head.iter().map(String::as_str)), rows);
+                self.page += &format_terminal_table(&head.iter().map(String::as_str).collect::<Vec<_>>(), rows);
                 self.page.push('\n');
             }
             _ => {}

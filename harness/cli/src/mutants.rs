@@ -53,11 +53,10 @@ fn format_sample(sample: &MutantSearchResults) -> String {
 /// Runs `splitbrain mutants`.
 pub fn test_mutants(args: &MutantsArgs) -> Result<ExitCode, Failure> {
     let selected = select(&args.names)?;
-    let names = Vec::from_iter(
-        selected
-            .iter()
-            .map(|(system, mutant)| format!("{system}/{}", mutant.name)),
-    );
+    let names: Vec<_> = selected
+        .iter()
+        .map(|(system, mutant)| format!("{system}/{}", mutant.name))
+        .collect();
     let stored = args
         .baseline
         .as_ref()
@@ -126,8 +125,13 @@ fn print_result(rows: &[Row], args: &MutantsArgs) -> Result<bool, Failure> {
         false => print(&format!("{}the {conclusion}\n", format_table(rows, args.shrink)))?,
     }
     if let Some(path) = &args.html {
-        let values =
-            |sample: &MutantSearchResults| Vec::from_iter(sample.runs.iter().map(|runs| runs.ok_or(sample.budget)));
+        let values = |sample: &MutantSearchResults| {
+            sample
+                .runs
+                .iter()
+                .map(|runs| runs.ok_or(sample.budget))
+                .collect::<Vec<_>>()
+        };
         let plotted = rows.iter().map(|row| MutantRuns {
             name: format!("{}/{}", row.system, row.mutant),
             search: values(&row.search),
@@ -145,7 +149,7 @@ fn print_result(rows: &[Row], args: &MutantsArgs) -> Result<bool, Failure> {
 fn select(names: &[String]) -> Result<Vec<(&'static str, &'static MutantInfo)>, Failure> {
     let of_protocol =
         |kind: &'static ProtocolKind| kind.definition().mutants.iter().map(|mutant| (kind.name(), mutant));
-    let mut all = Vec::from_iter(ProtocolKind::ALL.iter().flat_map(of_protocol));
+    let mut all: Vec<_> = ProtocolKind::ALL.iter().flat_map(of_protocol).collect();
     let is_named = |name: &String, (system, mutant): &(&str, &MutantInfo)| {
         name == system || name.split_once('/') == Some((system, mutant.name))
     };

@@ -100,15 +100,14 @@ pub fn format_terminal_table(head: &[&str], rows: impl IntoIterator<Item = Vec<S
 /// Formats a table that counts the faults by kind and by election phase. An empty line precedes the table. Returns an
 /// empty string if there are no faults.
 pub fn coverage_table(grid: &CoverageGrid) -> String {
-    let head = Vec::from_iter(
-        ["faults"]
-            .into_iter()
-            .chain(ElectionPhase::ALL_WITH_NAMES.map(|(_, name)| name)),
-    );
+    let head: Vec<_> = ["faults"]
+        .into_iter()
+        .chain(ElectionPhase::ALL_WITH_NAMES.map(|(_, name)| name))
+        .collect();
     let rows = grid
         .rows()
         .map(|(kind, n)| [&[kind.name().into()], &n.map(|n| n.to_string())[..]].concat());
-    match Vec::from_iter(rows) {
+    match rows.collect::<Vec<_>>() {
         rows if rows.is_empty() => String::new(),
         rows => format!("\n{}", format_terminal_table(&head, rows)),
     }

@@ -64,7 +64,10 @@ fn install<'a>(paths: impl Iterator<Item = &'a Path>) -> Result<(), FetchError> 
     for folder in user_clients::folders() {
         catalog.add_client(&folder)?;
     }
-    for (name, version) in BTreeSet::from_iter(paths.filter_map(|path| installer.owner_of(path))) {
+    for (name, version) in paths
+        .filter_map(|path| installer.owner_of(path))
+        .collect::<BTreeSet<_>>()
+    {
         match catalog.resolve(name, Some(version)) {
             // The user has installed a version of their own.
             Ok(program) if installer.is_foreign(&program) => {}

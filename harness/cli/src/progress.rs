@@ -169,10 +169,12 @@ impl RunProgress {
             .beliefs
             .current_beliefs()
             .filter_map(|belief| Some((belief.host, belief.leadership_claim()?)));
-        let leaders = Vec::from_iter(claims.map(|(host, claim)| match claim.epoch.to_option() {
-            Some(epoch) => format!("{host}@{epoch}"),
-            None => host.to_string(),
-        }));
+        let leaders: Vec<_> = claims
+            .map(|(host, claim)| match claim.epoch.to_option() {
+                Some(epoch) => format!("{host}@{epoch}"),
+                None => host.to_string(),
+            })
+            .collect();
         match leaders.is_empty() {
             true => "no leader".to_string(),
             false => format!("leader {}", leaders.join(" ")),

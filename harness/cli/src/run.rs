@@ -96,7 +96,7 @@ fn progress_printer(style: ProgressStyle, prints_folder: bool) -> impl Fn(Progre
 fn print_planned_faults(experiment: Experiment, as_json: bool) -> Result<ExitCode, Failure> {
     let seed = experiment.header().seed;
     let mut planned = experiment.into_planned_faults();
-    let faults = Vec::from_iter(planned.by_ref().take(MAX_PLANNED_FAULTS));
+    let faults: Vec<_> = planned.by_ref().take(MAX_PLANNED_FAULTS).into_iter().collect();
     let is_complete = planned.next().is_none();
     if as_json {
         print_json(&serde_json::json!({"seed": seed, "script": faults, "complete": is_complete}))?;
@@ -107,7 +107,10 @@ fn print_planned_faults(experiment: Experiment, as_json: bool) -> Result<ExitCod
             lasting: round(fault.lasting),
             ..fault
         };
-        let lines = String::from_iter(faults.into_iter().map(|fault| format!("{}\n", rounded(fault))));
+        let lines: String = faults
+            .into_iter()
+            .map(|fault| format!("{}\n", rounded(fault)))
+            .collect();
         print(&format!(
             "seed {seed}\n{lines}{}A run differs if a fault waits for a leader, or has no effect.\n",
             if is_complete { "" } else { "Later faults are omitted. " }

@@ -103,7 +103,7 @@ fn not_set(written: &WrittenPlan) -> Vec<Varied> {
         Varied::TimeLimit => written.sets(|keys| &keys.time_limit),
         _ => false,
     };
-    Vec::from_iter(Varied::ALL.into_iter().filter(|property| !is_set(property)))
+    Varied::ALL.into_iter().filter(|property| !is_set(property)).collect()
 }
 
 /// Runs `splitbrain run` with `--repeat` or `--until-fail`.

@@ -32,7 +32,7 @@ impl StatusLine {
         if self.terminal {
             let width = crate::output::terminal_width().saturating_sub(1);
             self.clear();
-            self.write(&String::from_iter(escape_lines(line).chars().take(width)));
+            self.write(&escape_lines(line).chars().take(width).collect::<String>());
         }
     }
 

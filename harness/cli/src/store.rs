@@ -78,7 +78,7 @@ fn diff_runs(args: &DiffArgs) -> Result<(), Failure> {
     let rows = crate::serve::diff_runs(&args.a, &args.b).map_err(Failure::usage_error)?;
     if args.json {
         let object = |[name, a, b]: &[String; 3]| serde_json::json!({"property": name, "a": a, "b": b});
-        print_json(&Vec::from_iter(rows.iter().map(object)))?;
+        print_json(&rows.iter().map(object).collect::<Vec<_>>())?;
     } else if rows.is_empty() {
         print("the settings, the verdicts and the measurements are equal\n")?;
     } else {

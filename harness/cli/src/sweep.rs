@@ -113,12 +113,11 @@ fn result(point: &SweepPoint) -> String {
 fn format_outcome(outcome: &SweepOutcome, args: &SweepArgs) -> String {
     let mut text = String::new();
     let is_open = |point: &&SweepPoint| point.status != PointStatus::Untried && !(point.is_judged() && point.recovered);
-    let shown = Vec::from_iter(
-        outcome
-            .points
-            .iter()
-            .filter(|it| args.list || args.verbose || is_open(it)),
-    );
+    let shown: Vec<_> = outcome
+        .points
+        .iter()
+        .filter(|it| args.list || args.verbose || is_open(it))
+        .collect();
     if args.list && !shown.is_empty() {
         let row = |point: &&SweepPoint| vec![point.description.clone(), format!("{:.3} s", point.seconds)];
         text += &format_terminal_table(&["point", "after the leader's crash"], shown.iter().map(row));

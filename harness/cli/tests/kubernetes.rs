@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     fn kubectl(&self, line: &str) -> Option<String> {
-        try_sh(&self.path("bin/kubectl"), &Vec::from_iter(line.split(' ')))
+        try_sh(&self.path("bin/kubectl"), &line.split(' ').collect::<Vec<_>>())
     }
 
     fn command(&self, bench: &Bench, line: &str) -> Command {
@@ -217,7 +217,7 @@ fn prove_faults(cluster: &Cluster, systems: &[&str]) {
             _ => None,
         });
         assert_eq!(
-            BTreeSet::from_iter(proven),
+            proven.collect::<BTreeSet<_>>(),
             [Partition, Kill, Pause, Packet, Clock].into(),
             "{system}"
         );
@@ -356,10 +356,10 @@ fn an_indexed_job_gives_the_same_histories(cluster: &Cluster) {
     cluster
         .kubectl("wait --for=condition=Complete --timeout=180s job/splitbrain-matrix")
         .unwrap();
-    let paths = |pattern: String| Vec::from_iter(glob::glob(&pattern).unwrap().flatten());
+    let paths = |pattern: String| glob::glob(&pattern).unwrap().flatten().into_iter().collect::<Vec<_>>();
     let histories = || {
         let runs = paths(format!("{}/cells/*/raft/2*", bench.latest("matrix").display()));
-        Vec::from_iter(runs.iter().map(|run| history_bytes(run)))
+        runs.iter().map(|run| history_bytes(run)).collect::<Vec<_>>()
     };
     output({
         let mut command = bench.command("matrix --merge");
@@ -444,8 +444,12 @@ fn a_workload_is_attached_and_given_back(cluster: &Cluster) {
     assert!(last_pods[0] == first_pods[0] && last_pods[1] != first_pods[1]);
 
     let counted = log("pod-3");
-    let numbers = |line: &str| Vec::from_iter(line.split(' ').map(|word| word.parse::<u64>().unwrap()));
-    let ticks = Vec::from_iter(counted.lines().map(numbers));
+    let numbers = |line: &str| {
+        line.split(' ')
+            .map(|word| word.parse::<u64>().unwrap())
+            .collect::<Vec<_>>()
+    };
+    let ticks: Vec<_> = counted.lines().map(numbers).into_iter().collect();
     assert!(bench.dir.path().join("cut-2").exists() && ticks.len() > 40, "{counted}");
     assert!(ticks.windows(2).all(|pair| pair[1][0] == pair[0][0] + 1), "{counted}");
     assert!(ticks.windows(2).any(|pair| pair[1][1] >= pair[0][1] + 2), "{counted}");
@@ -543,7 +547,10 @@ fn the_second_replica_of_an_operator_takes_over(cluster: &Cluster) {
             assert!(control.try_wait().unwrap().is_none(), "the run has ended");
             let text =
                 std::fs::read_to_string(bench.store().join("candidate/latest/history.jsonl")).unwrap_or_default();
-            let events = Vec::from_iter(text.lines().filter_map(|line| serde_json::from_str(line).ok()));
+            let events: Vec<_> = text
+                .lines()
+                .filter_map(|line| serde_json::from_str(line).ok())
+                .collect();
             has_failed_over(&events)
                 .then_some(())
                 .ok_or(format!("none during the {fault}"))

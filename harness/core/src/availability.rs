@@ -161,21 +161,26 @@ fn echoes(reigns: &[ReignInterval], is_hit: impl Fn(&ReignInterval, Position) ->
     let end = |reign: &ReignInterval| reign.end.as_ref().map(|(end, _)| *end);
     let mut previous = None;
     let mut current = None::<&ReignInterval>;
-    Vec::from_iter(reigns.iter().map(|reign| {
-        let outlasts = |it: &ReignInterval| end(reign).is_some_and(|own| end(it).is_none_or(|other| own < other));
-        let is_echo = current.is_some_and(|leader| {
-            let goes_on = || {
-                let is_proven = end(reign).is_some_and(|end| end < leader.definitely_led_until());
-                is_proven && !is_hit(leader, reign.first_evidence)
-            };
-            leader.claim.epoch == reign.claim.epoch && outlasts(leader) && (previous == Some(reign.host) || goes_on())
-        });
-        if !is_echo {
-            let replaced = current.replace(reign).map(|it| it.host);
-            previous = replaced.filter(|host| *host != reign.host).or(previous);
-        }
-        is_echo
-    }))
+    reigns
+        .iter()
+        .map(|reign| {
+            let outlasts = |it: &ReignInterval| end(reign).is_some_and(|own| end(it).is_none_or(|other| own < other));
+            let is_echo = current.is_some_and(|leader| {
+                let goes_on = || {
+                    let is_proven = end(reign).is_some_and(|end| end < leader.definitely_led_until());
+                    is_proven && !is_hit(leader, reign.first_evidence)
+                };
+                leader.claim.epoch == reign.claim.epoch
+                    && outlasts(leader)
+                    && (previous == Some(reign.host) || goes_on())
+            });
+            if !is_echo {
+                let replaced = current.replace(reign).map(|it| it.host);
+                previous = replaced.filter(|host| *host != reign.host).or(previous);
+            }
+            is_echo
+        })
+        .collect()
 }
 
 fn intervals(reign: &ReignInterval, pauses: &Pauses, until: Position) -> Vec<AvailableInterval> {

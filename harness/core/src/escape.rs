@@ -35,7 +35,7 @@ pub fn without_escape_sequences(line: &str) -> Cow<'_, str> {
         part.split_once(|c| ('@'..='~').contains(&c))
             .map_or("", |(_, text)| text)
     });
-    String::from_iter([first].into_iter().chain(texts)).into()
+    [first].into_iter().chain(texts).collect::<String>().into()
 }
 
 /// Like [`show_hidden_chars`], but keeps newlines.

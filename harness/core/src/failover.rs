@@ -271,7 +271,7 @@ impl Outages {
     /// Returns the times of the failovers whose responsible fault `select` accepts, or `None` if there are none.
     pub fn times(&self, select: impl Fn(Option<FaultKind>) -> bool) -> Option<Percentiles> {
         let selected = self.failovers.iter().filter(|(_, kind)| select(*kind));
-        Percentiles::of(&mut Vec::from_iter(selected.map(|(failover, _)| failover.duration())))
+        Percentiles::of(&mut selected.map(|(failover, _)| failover.duration()).collect::<Vec<_>>())
     }
 
     /// Returns the times of the failovers after each kind of fault, with the name of the kind. The name `other` stands

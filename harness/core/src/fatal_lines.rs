@@ -50,7 +50,7 @@ pub fn has_fatal_level(line: &str) -> bool {
 pub fn signature(line: &str) -> String {
     let words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
     let constant = words.filter(|word| !word.is_empty() && !word.contains(|c: char| c.is_ascii_digit()));
-    Vec::from_iter(constant.take(MAX_SIGNATURE_WORDS)).join(" ")
+    constant.take(MAX_SIGNATURE_WORDS).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

@@ -472,7 +472,10 @@ impl FromStr for FaultBypass {
     fn from_str(s: &str) -> Result<FaultBypass, String> {
         let found = FaultKind::without_operation().find(|kind| kind.texts().action == s);
         found.map(FaultBypass).ok_or_else(|| {
-            let names = Vec::from_iter(FaultKind::without_operation().map(|kind| kind.texts().action)).join(", ");
+            let names = FaultKind::without_operation()
+                .map(|kind| kind.texts().action)
+                .collect::<Vec<_>>()
+                .join(", ");
             format!("unknown action '{s}': expected one of {names}")
         })
     }

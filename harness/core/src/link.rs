@@ -132,7 +132,7 @@ impl From<Vec<Link>> for LinkSet {
 
 impl FromIterator<Link> for LinkSet {
     fn from_iter<I: IntoIterator<Item = Link>>(links: I) -> LinkSet {
-        Vec::from_iter(links).into()
+        links.into_iter().collect::<Vec<_>>().into()
     }
 }
 
@@ -163,11 +163,11 @@ mod tests {
     #[test]
     fn both_forms_contain_the_same_links() {
         for (hosts, start) in [(5, r#"["n1>n2","#), (200, r#"{"hosts":["n1","#)] {
-            let links = BTreeSet::from_iter((1..hosts).map(|n| link(n, n + 1)));
-            let json = serde_json::to_string(&LinkSet::from_iter(links.clone())).unwrap();
+            let links: BTreeSet<_> = (1..hosts).map(|n| link(n, n + 1)).collect();
+            let json = serde_json::to_string(&links.clone().into_iter().collect::<LinkSet>()).unwrap();
             assert!(json.starts_with(start), "{json}");
             let set: LinkSet = serde_json::from_str(&json).unwrap();
-            assert_eq!(set.to_vec(), Vec::from_iter(links));
+            assert_eq!(set.to_vec(), links.into_iter().collect::<Vec<_>>());
             assert_eq!(
                 [link(2, 3), link(3, 2), link(2, 999)].map(|link| set.contains(&link)),
                 [true, false, false]

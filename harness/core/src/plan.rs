@@ -189,7 +189,7 @@ impl Plan {
     pub fn script_with_upgrades(&self, hosts: &[HostSpec]) -> Vec<ScheduledFault> {
         let mut script = self.script.clone();
         if self.upgrade_to.is_some() && !script.iter().any(|fault| fault.upgrade) {
-            let servers = Vec::from_iter(hosts.iter().filter(|host| host.is_replica()));
+            let servers: Vec<_> = hosts.iter().filter(|host| host.is_replica()).collect();
             let interval = self.time_limit.0 / (servers.len() as u64 + 2) / 1_000_000;
             script.extend(servers.iter().zip(1..).map(|(server, n)| ScheduledFault {
                 target: Some(Target::Host(server.name)),

@@ -46,7 +46,10 @@ pub fn plan_schema() -> Value {
             json!({"type": "array", "items": {"$ref": "#/$defs/Host"}}),
         ),
     ]);
-    root["$defs"] = Value::from_iter(types.into_iter().map(|(name, schema)| (kebab_case(&name), schema)));
+    root["$defs"] = types
+        .into_iter()
+        .map(|(name, schema)| (kebab_case(&name), schema))
+        .collect::<Value>();
     simplify(&mut schema);
     schema
 }
@@ -60,7 +63,7 @@ fn kebab_case(name: &str) -> String {
     let words = name
         .chars()
         .flat_map(|c| c.is_uppercase().then_some('-').into_iter().chain(c.to_lowercase()));
-    String::from_iter(words).trim_start_matches('-').to_string()
+    words.collect::<String>().trim_start_matches('-').to_string()
 }
 
 /// Removes `null`, which TOML lacks, and the line breaks of comments. Writes the names of types in kebab case.
@@ -107,7 +110,7 @@ fn target() -> Schema {
             None => known,
         }
     };
-    let forms = Vec::from_iter(forms.into_iter().map(pattern)).join("|");
+    let forms = forms.into_iter().map(pattern).collect::<Vec<_>>().join("|");
     json_schema!({"type": "string", "anyOf": [{"enum": names}, {"pattern": format!("^({forms})$")}]})
 }
 

@@ -44,7 +44,7 @@ fn files() -> Vec<(String, String)> {
     let schema = splitbrain_core::schema::plan_schema();
     let types = schema["$defs"].as_object().unwrap().iter();
     let tables = types.filter(|(name, it)| it["properties"].is_object() && !WITHOUT_TABLE.contains(&name.as_str()));
-    let mut missing = BTreeSet::from_iter(tables.map(|(name, _)| name.as_str()).chain(["plan"]));
+    let mut missing: BTreeSet<_> = tables.map(|(name, _)| name.as_str()).chain(["plan"]).collect();
     let mut files = Vec::from(PAGES.map(|page| {
         let path = format!("docs/reference/{page}.md");
         let old = read(&path);
@@ -65,7 +65,7 @@ fn files() -> Vec<(String, String)> {
             } else {
                 &schema["$defs"][name]
             };
-            new += &format!("{MARKER}{name} -->\n\n{}{}", table(keys), String::from_iter(rest));
+            new += &format!("{MARKER}{name} -->\n\n{}{}", table(keys), rest.collect::<String>());
         }
         (path, new)
     }));
@@ -92,7 +92,7 @@ fn the_schema_has_each_type_that_a_schema_refers_to() {
 /// Lists the required keys first, and otherwise by name.
 fn table(keys: &Value) -> String {
     let is_required = |key: &str| keys["required"].as_array().is_some_and(|all| all.contains(&key.into()));
-    let mut rows = Vec::from_iter(keys["properties"].as_object().unwrap());
+    let mut rows: Vec<_> = keys["properties"].as_object().unwrap().into_iter().collect();
     rows.sort_by_key(|(key, _)| !is_required(key));
     let row = |(key, schema): (&String, &Value)| {
         let text = schema["description"].as_str().expect("each key has a comment");
@@ -106,5 +106,5 @@ fn table(keys: &Value) -> String {
         };
         format!("| `{key}` | {default} | {} |\n", meaning.replace('|', "\\|"))
     };
-    "| key | default | meaning |\n|---|---|---|\n".to_string() + &String::from_iter(rows.into_iter().map(row))
+    "| key | default | meaning |\n|---|---|---|\n".to_string() + &rows.into_iter().map(row).collect::<String>()
 }

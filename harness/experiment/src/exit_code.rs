@@ -28,7 +28,9 @@ pub(crate) fn results_of_series(findings: impl Iterator<Item = Severity>, is_unk
         Severity::Violation => Validity::Invalid,
         Severity::Hazard => Validity::ValidWithHazards,
     });
-    Vec::from_iter(results.chain([if is_unknown { Validity::Unknown } else { Validity::Valid }]))
+    results
+        .chain([if is_unknown { Validity::Unknown } else { Validity::Valid }])
+        .collect()
 }
 
 /// A result that can count as a failure.

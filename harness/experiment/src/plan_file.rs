@@ -86,7 +86,7 @@ fn normalize(plan: &mut Plan) -> Result<(), String> {
 /// Like [`normalize`], for the table `[deploy]`.
 fn normalize_deploy(deploy: &mut Deploy) {
     if let Some(list) = &mut deploy.server_system {
-        let mut entries = Vec::from_iter(list.split(',').map(String::from));
+        let mut entries: Vec<_> = list.split(',').map(String::from).collect();
         entries.iter_mut().for_each(normalize_name);
         *list = entries.join(",");
     }

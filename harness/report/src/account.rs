@@ -153,7 +153,7 @@ impl<'a> Narrator<'a> {
         steps.extend(self.log_lines(subject, from, &faults));
         let steps = select(steps);
         let is_told = |fault: &&FaultSpan| steps.iter().any(|step| self.fault_of(step) == Some(fault.fault_number));
-        let faults = Vec::from_iter(faults.into_iter().filter(is_told));
+        let faults: Vec<_> = faults.into_iter().filter(is_told).collect();
         let hosts = (anomaly.hosts.iter().copied())
             .chain(steps.iter().filter_map(|step| step.host))
             .chain(faults.iter().flat_map(|fault| fault.targets.iter().copied()));
@@ -229,7 +229,7 @@ impl<'a> Narrator<'a> {
                 pair[0].host == pair[1].host && is_target && is_between
             })
         };
-        let mut faults = Vec::from_iter(self.timeline.faults.iter().filter(is_between_votes));
+        let mut faults: Vec<_> = self.timeline.faults.iter().filter(is_between_votes).collect();
         if faults.is_empty() {
             faults = related_faults(self.run.header, self.timeline, subject);
             // A further fault must last until the first one begins, or until one timeout before the anomaly.
@@ -283,7 +283,7 @@ impl<'a> Narrator<'a> {
             .filter(|reign| reign.from < from && before <= reign.to);
         let elections = reigns.flat_map(|reign| self.between(reign.from, reign.from));
         let elections = elections.filter(|event| matches!(event.body, Body::Elected { .. } | Body::Wrote(..)));
-        let mut events = Vec::from_iter(elections.chain(self.between(from, subject.to + NEAR)));
+        let mut events: Vec<_> = elections.chain(self.between(from, subject.to + NEAR)).collect();
         let is_involved = |event: &Event| event.body.host().is_some_and(|host| subject.hosts.contains(&host));
         events.retain(|event| match event.body {
             Body::Deposed { .. } if is_involved(event) => true,
@@ -312,13 +312,13 @@ impl<'a> Narrator<'a> {
             .hosts
             .iter()
             .filter(|host| host.role == HostRole::Server);
-        let servers = Vec::from_iter(servers.map(|host| host.name));
+        let servers: Vec<_> = servers.map(|host| host.name).collect();
         let is_error = |line: &LogLine| line.level == Level::Error && subject.hosts.contains(&line.host);
         let is_wanted = |line: &&LogLine| {
             (from..=subject.to).contains(&line.time)
                 && (is_error(line) || (line.is_about_election && servers.contains(&line.host)))
         };
-        let mut lines = Vec::from_iter(self.logs.lines.iter().filter(is_wanted));
+        let mut lines: Vec<_> = self.logs.lines.iter().filter(is_wanted).collect();
         let is_hit = |line: &LogLine| faults.iter().any(|fault| fault.targets.contains(&line.host));
         lines.sort_by_key(|line| std::cmp::Reverse((is_error(line), is_hit(line), line.time)));
         let mut hosts = BTreeSet::new();

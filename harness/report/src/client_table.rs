@@ -51,17 +51,16 @@ impl ClientTable {
         let (log, figures) = ClientFigures::of_run(run.header, run.events)?;
         let has_faults = figures.faults.len() > 1;
         let matters = |it: &&FaultFigures| it.fault.is_some() || !has_faults || it.lost_writes > Some(0);
-        let mut faults = Vec::from_iter(
-            figures
-                .faults
-                .iter()
-                .filter(matters)
-                .filter(|_| log.judged_from.is_some()),
-        );
-        let mut notes = Vec::from_iter(
-            (faults.len() > max_rows)
-                .then(|| format!("These are the {max_rows} most costly of {} faults.", faults.len())),
-        );
+        let mut faults: Vec<_> = figures
+            .faults
+            .iter()
+            .filter(matters)
+            .filter(|_| log.judged_from.is_some())
+            .collect();
+        let mut notes: Vec<_> = (faults.len() > max_rows)
+            .then(|| format!("These are the {max_rows} most costly of {} faults.", faults.len()))
+            .into_iter()
+            .collect();
         faults.sort_by_key(|it| std::cmp::Reverse((it.lost_writes, it.write_outage.duration)));
         faults.truncate(max_rows);
         faults.sort_by_key(|it| it.from);

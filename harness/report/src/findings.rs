@@ -75,7 +75,7 @@ impl<'a> Finding<'a> {
             };
             format!("{count} of {}", guarantee.name())
         });
-        Vec::from_iter(parts).join(", ")
+        parts.collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the anomaly at whose time the harm was done. Some checkers read the data only at the end of the run. If
@@ -166,16 +166,19 @@ pub(crate) fn lookback(promises: &[Promise]) -> Nanos {
 /// so that overlaps of reigns do not hide the damage that they caused. The overlaps take their places in the order of
 /// [`Anomaly::rank`], and brief overlaps come last.
 fn ranked_anomalies(verdicts: &[Verdict]) -> Vec<NumberedAnomaly<'_>> {
-    let mut all = Vec::from_iter(verdicts.iter().flat_map(|verdict| {
-        (verdict.anomalies.iter().enumerate()).map(|(index, anomaly)| NumberedAnomaly {
-            anomaly_number: 0,
-            checker: &verdict.checker,
-            index,
-            anomaly,
+    let mut all: Vec<_> = verdicts
+        .iter()
+        .flat_map(|verdict| {
+            (verdict.anomalies.iter().enumerate()).map(|(index, anomaly)| NumberedAnomaly {
+                anomaly_number: 0,
+                checker: &verdict.checker,
+                index,
+                anomaly,
+            })
         })
-    }));
+        .collect();
     all.sort_by_key(|n| (importance(n.anomaly), n.anomaly.is_brief_overlap(), n.anomaly.from));
-    let mut overlaps = Vec::from_iter(all.iter().copied().filter(|n| n.anomaly.overlap.is_some()));
+    let mut overlaps: Vec<_> = all.iter().copied().filter(|n| n.anomaly.overlap.is_some()).collect();
     overlaps.sort_by_key(|n| n.anomaly.rank());
     for (place, overlap) in all.iter_mut().filter(|n| n.anomaly.overlap.is_some()).zip(overlaps) {
         *place = overlap;
@@ -238,7 +241,11 @@ fn causes(effect: Guarantee) -> &'static [Guarantee] {
         (direct_effects(cause).iter()).any(|next| *next == effect || leads_to(*next, effect))
     }
     static CAUSES: LazyLock<BTreeMap<Guarantee, Vec<Guarantee>>> = LazyLock::new(|| {
-        let of = |effect| Vec::from_iter(Guarantee::families().filter(|cause| leads_to(*cause, effect)));
+        let of = |effect| {
+            Guarantee::families()
+                .filter(|cause| leads_to(*cause, effect))
+                .collect::<Vec<_>>()
+        };
         Guarantee::families().map(|effect| (effect, of(effect))).collect()
     });
     &CAUSES[&effect]
@@ -305,7 +312,7 @@ mod tests {
     fn grouped(anomalies: &[Sketch]) -> Vec<Vec<usize>> {
         let verdict =
             |(n, sketch): (usize, &Sketch)| Verdict::new(&n.to_string(), String::new(), vec![anomaly(*sketch)]);
-        let verdicts = Vec::from_iter(anomalies.iter().enumerate().map(verdict));
+        let verdicts: Vec<_> = anomalies.iter().enumerate().map(verdict).collect();
         let findings = group_anomalies(&[], &verdicts);
         let numbers = findings.iter().flat_map(Finding::anomalies).map(|n| n.anomaly_number);
         assert!(numbers.eq(1..=anomalies.len()));

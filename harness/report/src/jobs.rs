@@ -40,12 +40,14 @@ pub(crate) fn gaps(run: &Run) -> Vec<[String; 2]> {
     gaps.sort_by_key(|(_, gap)| Reverse(gap.duration));
     gaps.truncate(MAX_FAULTS);
     gaps.sort_by_key(|(fault, _)| fault.id);
-    Vec::from_iter(gaps.iter().map(|(fault, gap)| {
-        let label = format!("{}: {}", fault.id.unwrap_or_default(), fault.description);
-        let time = match gap.ended {
-            true => format_duration(gap.duration),
-            false => "until the end of the run".into(),
-        };
-        [truncate_text(&label, 50), time]
-    }))
+    gaps.iter()
+        .map(|(fault, gap)| {
+            let label = format!("{}: {}", fault.id.unwrap_or_default(), fault.description);
+            let time = match gap.ended {
+                true => format_duration(gap.duration),
+                false => "until the end of the run".into(),
+            };
+            [truncate_text(&label, 50), time]
+        })
+        .collect()
 }

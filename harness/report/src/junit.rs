@@ -88,12 +88,11 @@ pub fn render_junit_xml(run: &Run, fail_on: Severity) -> String {
     let torn = run.partial_line_bytes.to_string();
     let validity = splitbrain_core::verdict::worst_validity(run.verdicts);
     let findings = group_anomalies(&run.header.promises, run.verdicts);
-    let names = Vec::from_iter((1..=findings.len()).map(|number| format!("finding-{number}")));
-    let titles = Vec::from_iter(
-        findings
-            .iter()
-            .map(|finding| verdict_text::headline(finding.first.anomaly)),
-    );
+    let names: Vec<_> = (1..=findings.len()).map(|number| format!("finding-{number}")).collect();
+    let titles: Vec<_> = findings
+        .iter()
+        .map(|finding| verdict_text::headline(finding.first.anomaly))
+        .collect();
     let mut properties = vec![
         ("verdict", verdict_text::validity_name(validity)),
         ("seed", &seed),
@@ -109,13 +108,13 @@ pub fn render_junit_xml(run: &Run, fail_on: Severity) -> String {
             .zip(&titles)
             .map(|(name, title)| (name.as_str(), title.as_str())),
     );
-    let causes = Vec::from_iter(causes::of_run(run).causes.iter().map(Diagnosis::to_property));
+    let causes: Vec<_> = causes::of_run(run).causes.iter().map(Diagnosis::to_property).collect();
     properties.extend(causes.iter().map(|(name, text)| (name.as_str(), text.as_str())));
-    let cases = Vec::from_iter(
-        run.verdicts
-            .iter()
-            .map(|verdict| case(run, verdict, &findings, fail_on)),
-    );
+    let cases: Vec<_> = run
+        .verdicts
+        .iter()
+        .map(|verdict| case(run, verdict, &findings, fail_on))
+        .collect();
     let seconds = run.events.last().map_or(0.0, |event| event.time.as_secs_f64());
     suite_xml(run.title, seconds, &properties, &cases)
 }

@@ -76,10 +76,10 @@ impl Keys {
     pub fn of(run: &Run) -> (Keys, Outages) {
         let findings = group_anomalies(&run.header.promises, run.verdicts);
         let anomalies = findings.iter().flat_map(|finding| finding.anomalies());
-        let notable = Vec::from_iter(anomalies.filter_map(|n| key_of(run, n.anomaly)));
+        let notable: Vec<_> = anomalies.filter_map(|n| key_of(run, n.anomaly)).collect();
         let mut history = KeyedHistory::with_work_of(run.header, notable.iter().cloned().collect());
         with_reigns(&run.header.plan, run.events, |event| history.push(event));
-        let required = BTreeSet::from_iter(history.holders().required_keys());
+        let required: BTreeSet<_> = history.holders().required_keys().collect();
         let mut keys = Keys::default();
         let mut all = Outages::default();
         for key in history.keys() {

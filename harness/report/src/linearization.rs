@@ -88,7 +88,10 @@ impl Layout {
             x = (x + STEP).max(end.unwrap_or(0));
             positions.insert(line, x);
         }
-        let processes = BTreeSet::from_iter(calls.values().map(|call| (call.process.len(), call.process.clone())));
+        let processes: BTreeSet<_> = calls
+            .values()
+            .map(|call| (call.process.len(), call.process.clone()))
+            .collect();
         Layout {
             positions,
             processes: processes.into_iter().map(|(_, name)| name).collect(),

@@ -146,7 +146,7 @@ impl Logs {
         Logs {
             times: ImportantTimes::new(run),
             hosts: run.header.hosts.len(),
-            candidates: Vec::from_iter(candidates.map(|host| host.name)),
+            candidates: candidates.map(|host| host.name).collect(),
             end: run.events.last().map_or(Nanos::ZERO, |event| event.time),
             ..Logs::default()
         }
@@ -282,7 +282,7 @@ mod tests {
             logs.add(host, "p", Nanos::millis(millis), &text);
         }
         logs.add("n2".parse().unwrap(), "p", Nanos::secs(2), &text);
-        let times = Vec::from_iter(logs.lines[kept..].iter().map(|line| line.time));
+        let times: Vec<_> = logs.lines[kept..].iter().map(|line| line.time).collect();
         assert_eq!(times, [Nanos::secs(49), Nanos::secs(51), Nanos::secs(2)]);
         assert_eq!((logs.total, logs.density[0].iter().sum::<u32>()), (20_005, 20_005));
     }

@@ -68,7 +68,7 @@ pub fn format_run_as_markdown(run: &Run) -> String {
 
 /// Summarizes a matrix of runs, and lists each run whose result is not `valid`.
 pub fn format_matrix_as_markdown(matrix: &Matrix) -> String {
-    let mut cells = Vec::from_iter(matrix.cells.iter());
+    let mut cells: Vec<_> = matrix.cells.iter().collect();
     cells.retain(|cell| cell.result != MatrixRunResult::Judged(Validity::Valid));
     cells.sort_by_key(|cell| MatrixRunResult::ALL.iter().position(|result| *result == cell.result));
     let rows = cells.iter().take(MAX_CELLS).map(|cell| {
@@ -101,11 +101,11 @@ pub(crate) fn table<'a>(head: impl AsRef<[&'a str]>, rows: impl Iterator<Item = 
     let line = |row: &[String]| {
         format!(
             "| {} |\n",
-            Vec::from_iter(row.iter().map(|cell| escape(cell))).join(" | ")
+            row.iter().map(|cell| escape(cell)).collect::<Vec<_>>().join(" | ")
         )
     };
     let head = head.as_ref();
-    let rows = String::from_iter(rows.map(|row| line(row.as_ref())));
+    let rows: String = rows.map(|row| line(row.as_ref())).collect();
     match rows.is_empty() {
         true => rows,
         false => format!("| {} |\n{}|\n{rows}\n", head.join(" | "), "|---".repeat(head.len())),

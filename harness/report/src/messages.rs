@@ -65,7 +65,7 @@ fn label(content: &str) -> String {
     let words = content
         .split([' ', '{', '}', ',', ':'])
         .filter(|word| !["", "Message", "body"].contains(word));
-    truncate_text(&Vec::from_iter(words).join(" "), LABEL_CHARACTERS)
+    truncate_text(&words.collect::<Vec<_>>().join(" "), LABEL_CHARACTERS)
 }
 
 /// Creates an HTML page with a diagram of `messages`. The diagram also shows the state changes of the hosts in the time
@@ -107,7 +107,12 @@ pub fn messages_page(run: &Run, messages: &[Message], (from, to): (Nanos, Nanos)
 
 fn diagram(run: &Run, messages: &[Message], rows: &[(Nanos, Row)]) -> Markup {
     let timeline = &run.facts().timeline;
-    let hosts = Vec::from_iter(run.header.hosts.iter().filter(|host| host.role != HostRole::Storage));
+    let hosts: Vec<_> = run
+        .header
+        .hosts
+        .iter()
+        .filter(|host| host.role != HostRole::Storage)
+        .collect();
     let x = |name: Name| Some(LEFT + COLUMN * hosts.iter().position(|host| host.name == name)?);
     let y = |row: (Nanos, Row)| TOP + ROW * rows.partition_point(|other| *other < row);
     let interval = |from: Nanos, to: Nanos| [from, to].map(|time| y((time, Row::Arrival(0))));

@@ -17,7 +17,7 @@ pub fn related_faults<'a>(header: &Header, timeline: &'a Timeline, anomaly: &Ano
     let since = anomaly.from - lookback(&header.promises);
     let spans = (timeline.faults.iter()).filter_map(|fault| Some((fault, fault.interval(timeline.end)?)));
     let earlier = spans.filter(|(fault, _)| fault.requested_at <= anomaly.to);
-    let mut related = Vec::from_iter(earlier.clone().filter(|(_, (_, end))| *end >= since));
+    let mut related: Vec<_> = earlier.clone().filter(|(_, (_, end))| *end >= since).collect();
     if related.is_empty() {
         related.extend(earlier.max_by_key(|(_, (_, end))| *end));
     }
@@ -73,7 +73,10 @@ mod tests {
             anomaly.from = Nanos::secs(start);
             anomaly.to = Nanos::secs(start + 1);
             let related = related_faults(&made.header, &timeline, &anomaly);
-            assert_eq!(Vec::from_iter(related.iter().map(|fault| fault.fault_number)), expected);
+            assert_eq!(
+                related.iter().map(|fault| fault.fault_number).collect::<Vec<_>>(),
+                expected
+            );
         }
     }
 }

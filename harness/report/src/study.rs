@@ -36,7 +36,7 @@ pub fn message_complexity_table(all: &[MessageCountSeries], sizes: &[u32]) -> Ve
     let header = ["protocol", "start", "closed form", "env"]
         .map(String::from)
         .into_iter();
-    let mut rows = vec![Vec::from_iter(header.chain(sizes.iter().map(|n| format!("n={n}"))))];
+    let mut rows = vec![header.chain(sizes.iter().map(|n| format!("n={n}"))).collect::<Vec<_>>()];
     for series in all {
         for counts in series.counts.chunk_by(|a, b| a.environment == b.environment) {
             let cell = |size: &u32| {
@@ -109,7 +109,7 @@ fn plot(series: &MessageCountSeries, sizes: &[u32], decades: u32) -> Markup {
                 }
                 text x="65" y="188" text-anchor="end" { "members" }
                 @for &n in sizes { text x=(x(n)) y="188" text-anchor="middle" { (n) } }
-                polyline points=(String::from_iter(curve)) {}
+                polyline points=(curve.collect::<String>()) {}
                 @for count in &series.counts {
                     @let radius = if count.environment == Environment::Sim { 3 } else { 6 };
                     circle class=(count.environment) cx=(x(count.size)) cy=(y(count.messages)) r=(radius) {

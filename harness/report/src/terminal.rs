@@ -59,7 +59,10 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
     let Facts { timeline, keys } = run.facts();
     let validity = worst_validity(run.verdicts);
     let max = MAX_INTERVALS[usize::from(options.verbose)];
-    let mut blocks = Vec::from_iter(ClientTable::new(run, max).map(|table| table.to_text()));
+    let mut blocks: Vec<_> = ClientTable::new(run, max)
+        .map(|table| table.to_text())
+        .into_iter()
+        .collect();
     blocks.extend(options.timeline.then(|| faults_and_leaders(run, timeline, keys, max)));
     if options.verbose {
         blocks.push(table::verdict_table(run.verdicts, options.color, options.width) + "\n");
@@ -184,7 +187,7 @@ fn failovers(table: &FailoverTable) -> String {
         let cell = |(time, name): (&str, &&str)| format!("{time:>width$}", width = (name.len() + 2).max(12));
         format!(
             "{fault:<16}{count:>6}{}\n",
-            String::from_iter(times.zip(table.times).map(cell))
+            times.zip(table.times).map(cell).into_iter().collect::<String>()
         )
     };
     let head = (!table.rows.is_empty()).then(|| line("failover after", "count", &mut table.times.iter().copied()));

@@ -75,7 +75,7 @@ impl CompressedTextTable {
         counts.sort_unstable();
         counts.dedup();
         let tables = counts.into_iter().rev().map(|count| {
-            let mut kept = Vec::from_iter(&rows[..count]);
+            let mut kept: Vec<_> = rows[..count].iter().collect();
             kept.sort_by_key(|row| (row.time, row.index));
             let texts = pack(&kept, timeline, time_unit);
             CompressedTextTable {
@@ -95,7 +95,7 @@ impl CompressedTextTable {
 /// returned flag is `true` if rows were omitted to save space.
 fn event_rows(run: &Run, logs: &Logs) -> (Vec<Row>, bool) {
     let anomalies = run.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
-    let mut evidence = Vec::from_iter(anomalies.flat_map(|anomaly| anomaly.evidence.iter().copied()));
+    let mut evidence: Vec<_> = anomalies.flat_map(|anomaly| anomaly.evidence.iter().copied()).collect();
     evidence.sort_unstable();
     let is_evidence = |index| evidence.binary_search(&index).is_ok();
     let mut rows = Vec::new();
@@ -158,7 +158,7 @@ fn describe(event: &Event) -> (String, String) {
                 "fault={} {}{} ",
                 step.fault,
                 step.description,
-                String::from_iter(proofs)
+                proofs.collect::<String>()
             );
             (name.to_string(), text)
         }
@@ -198,10 +198,15 @@ fn write_fields(key: &str, value: &Value, text: &mut String) {
 ///
 /// The text of all rows is stored after the columns. The text of each row ends with a space and a newline.
 fn pack(rows: &[&Row], timeline: &Timeline, time_unit: u64) -> CompressedTextTable {
-    let mut names = Vec::from_iter(rows.iter().map(|row| row.name.as_str()));
+    let mut names: Vec<_> = rows.iter().map(|row| row.name.as_str()).collect();
     names.sort_unstable();
     names.dedup();
-    let lanes = BTreeMap::from_iter(timeline.host_timelines.iter().map(|lane| lane.host.name).zip(1..));
+    let lanes: BTreeMap<_, _> = timeline
+        .host_timelines
+        .iter()
+        .map(|lane| lane.host.name)
+        .zip(1..)
+        .collect();
     let lane = |row: &&Row| row.host.and_then(|host| lanes.get(&host).copied()).unwrap_or(0);
     let distance = |row: &&Row| {
         row.index

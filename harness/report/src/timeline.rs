@@ -218,13 +218,12 @@ fn hidden_hosts(header: &Header, events: &[Event]) -> BTreeSet<Name> {
     if header.hosts.len() <= LARGE_CLUSTER_THRESHOLD {
         return BTreeSet::new();
     }
-    let mut hidden = BTreeSet::from_iter(
-        header
-            .hosts
-            .iter()
-            .filter(|host| host.accepts_operations)
-            .map(|host| host.name),
-    );
+    let mut hidden: BTreeSet<_> = header
+        .hosts
+        .iter()
+        .filter(|host| host.accepts_operations)
+        .map(|host| host.name)
+        .collect();
     for event in events {
         if let (&Body::Elected { host, .. }, _) | (_, Some(host)) = (&event.body, event.worker()) {
             hidden.remove(&host);

@@ -142,11 +142,10 @@ fn broken_promises(header: &Header, verdicts: &[Verdict]) -> String {
     let firsts = group_anomalies(&header.promises, verdicts)
         .into_iter()
         .map(|finding| finding.first);
-    let firsts = BTreeSet::from_iter(
-        firsts
-            .filter(|first| first.anomaly.severity == Severity::Violation)
-            .map(|first| first.guarantee()),
-    );
+    let firsts: BTreeSet<_> = firsts
+        .filter(|first| first.anomaly.severity == Severity::Violation)
+        .map(|first| first.guarantee())
+        .collect();
     let mut own = 0;
     let mut following = 0;
     for verdict in verdicts {
@@ -156,7 +155,7 @@ fn broken_promises(header: &Header, verdicts: &[Verdict]) -> String {
             .is_some_and(|a| !firsts.contains(&a.guarantee));
         *(if follows { &mut following } else { &mut own }) += anomaly_count(verdict, Severity::Violation);
     }
-    let names = Vec::from_iter(firsts.into_iter().map(Guarantee::name)).join(", ");
+    let names = firsts.into_iter().map(Guarantee::name).collect::<Vec<_>>().join(", ");
     let names = if names.is_empty() { "a promise" } else { &names };
     let own = plural(own.max(1), "violation", "violations");
     match following {

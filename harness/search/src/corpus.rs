@@ -111,7 +111,7 @@ impl Corpus {
 
     /// Selects a random schedule. Prefers schedules that added much coverage and were rarely selected before.
     pub(crate) fn select(&mut self, rng: &mut Rng) -> Option<Entry> {
-        let indices = Vec::from_iter(0..self.entries.len());
+        let indices: Vec<_> = (0..self.entries.len()).collect();
         let index = *indices
             .choose_weighted(rng, |index| self.entries[*index].weight())
             .ok()?;

@@ -60,7 +60,10 @@ impl Planner {
     /// Returns the plan of the cluster with a script of episodes.
     pub(crate) fn plan(&mut self, cluster: Cluster, plan: &Plan, corpus: &mut Corpus) -> Result<Plan, String> {
         let mut generator = Generator::new(cluster.header, plan, cluster.triggers, cluster.server_timeout, &[])?;
-        let rare = Vec::from_iter(RARE_KINDS.into_iter().filter(|kind| cluster.added_kinds.contains(kind)));
+        let rare: Vec<_> = RARE_KINDS
+            .into_iter()
+            .filter(|kind| cluster.added_kinds.contains(kind))
+            .collect();
         // Load matters most to a crash, which then meets changes that are half done. Such a cluster is also costly.
         let has_kills = |kinds: &Vec<FaultKind>| kinds.contains(&FaultKind::Kill);
         let wants_crashes = is_saturated(plan) && rare.is_empty() && generator.kind_sets.iter().any(has_kills);
@@ -205,7 +208,10 @@ fn cut_power(generator: &mut Generator, fault: &mut ScheduledFault) {
 fn unconditional_copies(generator: &mut Generator, script: &[ScheduledFault]) -> Vec<ScheduledFault> {
     let episodes = script.chunk_by(|a, b| a.episode == b.episode);
     let certain = episodes.filter_map(|faults| faults.iter().find(|fault| fault.when.is_none()));
-    let mut kinds = BTreeSet::from_iter(certain.map(|fault| fault.fault.family()).chain([FaultKind::Point]));
+    let mut kinds: BTreeSet<_> = certain
+        .map(|fault| fault.fault.family())
+        .chain([FaultKind::Point])
+        .collect();
     let mut copies = Vec::new();
     for fault in script.iter().filter(|fault| kinds.insert(fault.fault.family())) {
         let copy = fault.clone().at_time(generator.short());
@@ -238,10 +244,11 @@ fn remove_orphans(faults: &mut Vec<ScheduledFault>) {
 /// Returns the faults of one episode, as a script without episodes.
 pub(crate) fn faults_of_episode(script: &[ScheduledFault], number: u32) -> Vec<ScheduledFault> {
     let own = script.iter().filter(|fault| fault.episode == NonZeroU32::new(number));
-    Vec::from_iter(own.map(|fault| ScheduledFault {
+    own.map(|fault| ScheduledFault {
         episode: None,
         ..fault.clone()
-    }))
+    })
+    .collect()
 }
 
 /// Returns a plan that executes only one episode of `plan`.

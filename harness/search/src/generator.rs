@@ -71,12 +71,14 @@ impl Generator {
         }
         let without = |holds: &Holds| match holds {
             Holds::Always if !all.contains(&FaultKind::Corrupt) => Vec::new(),
-            Holds::Always | Holds::Unless(_) => {
-                Vec::from_iter(all.iter().copied().filter(|kind| !holds.excludes(*kind)))
-            }
+            Holds::Always | Holds::Unless(_) => all
+                .iter()
+                .copied()
+                .filter(|kind| !holds.excludes(*kind))
+                .collect::<Vec<_>>(),
             Holds::Never => Vec::new(),
         };
-        let mut kind_sets = Vec::from_iter(header.promises.iter().map(|promise| without(&promise.holds)));
+        let mut kind_sets: Vec<_> = header.promises.iter().map(|promise| without(&promise.holds)).collect();
         kind_sets.retain(|kinds| !kinds.is_empty());
         kind_sets.push(all.clone());
         let replicas = header.hosts.iter().filter(|host| host.is_replica());
@@ -205,7 +207,7 @@ impl Generator {
                     ))
         };
         let variants = |&wanted| self.kinds.iter().copied().filter(move |kind| is_variant(wanted, kind));
-        let possible = Vec::from_iter(kinds.iter().flat_map(variants));
+        let possible: Vec<_> = kinds.iter().flat_map(variants).collect();
         let kind = possible.choose(&mut self.rng).or(self.kinds.choose(&mut self.rng));
         let kind = *kind.expect("a schedule has a kind of fault");
         let mut fault = self.sampler.sample_fault(kind);

@@ -436,7 +436,7 @@ impl<'a> Observer<'a> {
             self.votes = (epoch, BTreeMap::new());
         }
         self.votes.1.entry(candidate).or_default().extend([voter, candidate]);
-        let mut counts = Vec::from_iter(self.votes.1.values().map(BTreeSet::len));
+        let mut counts: Vec<_> = self.votes.1.values().map(BTreeSet::len).collect();
         counts.sort_unstable();
         let majority = self.header.hosts.iter().filter(|host| host.is_replica()).count() / 2 + 1;
         Some(majority as i64 - *counts.iter().nth_back(1)? as i64)

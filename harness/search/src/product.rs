@@ -157,7 +157,7 @@ impl Product {
                 }
             }
         }
-        let mut waiting = vec![Vec::from_iter(0..faults.len()); loads];
+        let mut waiting = vec![(0..faults.len()).collect::<Vec<_>>(); loads];
         waiting.iter_mut().for_each(|list| list.shuffle(&mut rng));
         Product {
             faults,
@@ -170,7 +170,9 @@ impl Product {
     }
 
     fn usable(&self, mechanisms: &Mechanisms) -> Vec<usize> {
-        Vec::from_iter((0..self.faults.len()).filter(|index| !mechanisms.is_idle(&self.faults[*index].1)))
+        (0..self.faults.len())
+            .filter(|index| !mechanisms.is_idle(&self.faults[*index].1))
+            .collect()
     }
 
     /// Returns the level of load for the next run: the one with the most waiting faults.
@@ -192,13 +194,13 @@ impl Product {
             Some(index) => (Selection::Single(index, load), vec![index]),
             None => {
                 let mut draw = || Some((*usable.choose(&mut self.rng)?, *usable.choose(&mut self.rng)?));
-                let drawn = Vec::from_iter(std::iter::from_fn(&mut draw).take(8));
+                let drawn: Vec<_> = std::iter::from_fn(&mut draw).take(8).collect();
                 let (first, second) = *drawn.iter().find(|pair| !self.pairs.contains(pair)).or(drawn.first())?;
                 (Selection::Pair(first, second), vec![first, second])
             }
         };
         let script = |index: usize| self.faults[index].0.varied_script(stage, &mut self.rng).ok();
-        Some((selection, Vec::from_iter(indices.into_iter().filter_map(script))))
+        Some((selection, indices.into_iter().filter_map(script).collect::<Vec<_>>()))
     }
 
     /// Notes how many faults of an episode had an effect. `None` says that the run has ended before the episode.

@@ -136,7 +136,7 @@ impl Case {
     /// Returns plans that keep only the n most suspicious faults, for increasing n (see [`Case::suspects`]). The list
     /// starts with plans that keep a single fault. `singles` is the maximum number of these single-fault plans.
     pub(crate) fn windows(&self, singles: usize) -> Vec<Plan> {
-        let suspects = Vec::from_iter(self.suspects().iter().map(|fault| self.portable(fault)));
+        let suspects: Vec<_> = self.suspects().iter().map(|fault| self.portable(fault)).collect();
         let single = suspects.iter().take(singles).map(|fault| vec![fault.clone()]);
         let counts = [2, 3, 4, 6, 9, 14, 20, 30, 50, 80].into_iter();
         let several = counts.filter_map(|count| Some(suspects.get(..count)?.to_vec()));
@@ -146,7 +146,12 @@ impl Case {
     /// Returns one plan for each pair of faults. Only the `count` most suspicious faults are considered (see
     /// [`Case::suspects`]).
     pub(crate) fn pairs(&self, count: usize) -> Vec<Plan> {
-        let suspects = Vec::from_iter(self.suspects().iter().take(count).map(|fault| self.portable(fault)));
+        let suspects: Vec<_> = self
+            .suspects()
+            .iter()
+            .take(count)
+            .map(|fault| self.portable(fault))
+            .collect();
         let pairs = (0..suspects.len()).flat_map(|second| (0..second).map(move |first| [first, second]));
         pairs
             .map(|pair| self.only(pair.map(|n| suspects[n].clone()).into()))

@@ -221,11 +221,13 @@ impl Shrinker<'_> {
             _ => self.limit.saturating_sub(self.runs + 200) as usize / BATCH,
         };
         (0..batches).any(|_| {
-            let plans = Vec::from_iter((0..BATCH).map(|_| {
-                let most = self.rng.random_range(faults.min(4) - 1..faults);
-                let plan = self.best.random_selection(most, &mut self.rng);
-                self.with_new_seed(&plan)
-            }));
+            let plans: Vec<_> = (0..BATCH)
+                .map(|_| {
+                    let most = self.rng.random_range(faults.min(4) - 1..faults);
+                    let plan = self.best.random_selection(most, &mut self.rng);
+                    self.with_new_seed(&plan)
+                })
+                .collect();
             self.try_seeds(plans, 0)
         })
     }
@@ -274,7 +276,11 @@ impl Shrinker<'_> {
         self.is_interrupted |= results.len() < plans.len();
         self.runs += results.len() as u32;
         // A failed run shows neither the anomaly nor its absence.
-        let judged = Vec::from_iter(plans.iter().zip(results).filter(|(_, result)| result.failure.is_none()));
+        let judged: Vec<_> = plans
+            .iter()
+            .zip(results)
+            .filter(|(_, result)| result.failure.is_none())
+            .collect();
         let runs = judged.len() as u32;
         let found = judged
             .into_iter()

@@ -45,7 +45,7 @@ impl Hosts {
             to: pause.at + pause.lasting,
         });
         Observation {
-            findings: Vec::from_iter(finding),
+            findings: finding.into_iter().collect(),
             script,
             ..Observation::default()
         }
@@ -103,7 +103,7 @@ fn check_after(unlucky: u32, period: u32, interrupt: u32, want: &[FaultKind]) ->
     let observation = hosts.run(&plan);
     let minimal = shrink(&plan, &header, observation, &settings, &mut hosts);
     assert_eq!(
-        Vec::from_iter(minimal.plan.script.iter().map(|fault| fault.fault)),
+        minimal.plan.script.iter().map(|fault| fault.fault).collect::<Vec<_>>(),
         want
     );
     assert!(minimal.runs == hosts.runs - 1 && minimal.runs <= 60);

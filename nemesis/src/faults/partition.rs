@@ -150,7 +150,7 @@ impl Fault for Partition {
         }
         let links: LinkSet = cut.links.into_iter().collect();
         if self.rejects {
-            let ends = BTreeSet::from_iter(links.to_vec().iter().flat_map(|link| [link.src, link.dst]));
+            let ends: BTreeSet<_> = links.to_vec().iter().flat_map(|link| [link.src, link.dst]).collect();
             arguments.targets = ends.into_iter().collect();
             let what = format!("{shape}: {}, rejecting", cut.words);
             return Some(OpenEffect {

@@ -256,7 +256,7 @@ fn partitions_are_healed_one_after_the_other() {
 
 #[test]
 fn the_same_seed_gives_the_same_schedule() {
-    let plan = plan(&Vec::from_iter(FaultKind::injected_by_environment()));
+    let plan = plan(&FaultKind::injected_by_environment().collect::<Vec<_>>());
     let behaviour = Behaviour {
         reign: Nanos::secs(2),
         ..Behaviour::default()
@@ -302,7 +302,7 @@ fn half_of_the_faults_target_the_leader_and_most_hit() {
             ..Behaviour::default()
         };
         let lines = Rig::run(
-            &plan(&Vec::from_iter(FaultKind::injected_by_environment())),
+            &plan(&FaultKind::injected_by_environment().collect::<Vec<_>>()),
             seed,
             &members(5),
             behaviour,
@@ -343,7 +343,7 @@ proptest! {
     #[test]
     fn every_fault_is_healed(hosts in topologies(), seed in any::<u64>(), every in 200u64..5000, lasting in 0u64..8000,
                              act in 1u64..400, reign in 0u64..3000) {
-        let mut plan = plan(&Vec::from_iter(FaultKind::injected_by_environment()));
+        let mut plan = plan(&FaultKind::injected_by_environment().collect::<Vec<_>>());
         plan.time_limit = Nanos::secs(20);
         plan.faults.every = Nanos::millis(every);
         plan.faults.lasting = Nanos::millis(lasting);
@@ -407,7 +407,7 @@ fn the_schedule_of_seed_7() {
 
 #[test]
 fn each_kind_is_injected_and_the_first_fault_targets_the_leader() {
-    let mut plan = plan(&Vec::from_iter(FaultKind::injected_by_environment()));
+    let mut plan = plan(&FaultKind::injected_by_environment().collect::<Vec<_>>());
     plan.time_limit = Nanos::secs(30);
     for seed in 0..200 {
         let rig = Rig::run(&plan, seed, &members(5), Behaviour::default());
@@ -432,7 +432,7 @@ fn a_run_on_hosts_that_is_shorter_than_the_time_between_its_faults_has_one() {
     plan.faults.every = Nanos::secs(156);
     let times = |plan: &_| {
         let nemesis = Rig::new(plan, 1, &members(5), Behaviour::default()).nemesis;
-        Vec::from_iter(nemesis.into_planned_faults().map(|fault| fault.at))
+        nemesis.into_planned_faults().map(|fault| fault.at).collect::<Vec<_>>()
     };
     assert_eq!(times(&plan), []);
     plan.environment = splitbrain_core::Environment::Local;

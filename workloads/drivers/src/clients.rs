@@ -83,7 +83,10 @@ impl Clients {
             (OperationKind::Add, settings.uses_set),
             (OperationKind::Set, settings.uses_register),
         ];
-        let writes = Vec::from_iter(writes.into_iter().filter_map(|(kind, is_used)| is_used.then_some(kind)));
+        let writes: Vec<_> = writes
+            .into_iter()
+            .filter_map(|(kind, is_used)| is_used.then_some(kind))
+            .collect();
         let mut cycles = vec![writes; connections];
         match settings.uses_register {
             true => cycles.extend(vec![vec![OperationKind::Get]; connections]),

@@ -194,7 +194,7 @@ impl HttpClient {
         } else if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, format!("Bearer {}", token.trim()));
         } else if account != ":" {
-            let account = BASE64_STANDARD.encode(Vec::from_iter(percent_decode_str(&account)));
+            let account = BASE64_STANDARD.encode(percent_decode_str(&account).into_iter().collect::<Vec<_>>());
             request = request.header(AUTHORIZATION, format!("Basic {account}"));
         }
         (request.body(json.unwrap_or_default().to_string().into())).map_err(not_sent)

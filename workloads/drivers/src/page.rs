@@ -55,7 +55,7 @@ mod tests {
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
             stream
                 .write_all(b"HTTP/1.0 307 Moved\r\nlocation: /leader\r\n\r\nfollower")
                 .unwrap();

@@ -32,11 +32,11 @@ pub(crate) async fn connect(host: &Host) -> Result<(Stream, Ends), Failure> {
     };
     let addresses = match host.ip {
         Some(ip) => vec![(ip, host.port).into()],
-        None => Vec::from_iter(
-            tokio::net::lookup_host((host.name.as_str(), host.port))
-                .await
-                .map_err(failed)?,
-        ),
+        None => tokio::net::lookup_host((host.name.as_str(), host.port))
+            .await
+            .map_err(failed)?
+            .into_iter()
+            .collect::<Vec<_>>(),
     };
     let mut attempts = FuturesUnordered::new();
     let stream = loop {

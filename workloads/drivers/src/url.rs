@@ -377,7 +377,7 @@ mod tests {
     fn a_url_has_several_hosts_and_options() {
         let url =
             Url::parse("postgresql://a%40b@x,[::1]:5433/app?sslmode=require&target_session_attrs=read-write").unwrap();
-        let hosts = Vec::from_iter(url.hosts.iter().map(|host| (host.name.as_str(), host.port)));
+        let hosts: Vec<_> = url.hosts.iter().map(|host| (host.name.as_str(), host.port)).collect();
         assert_eq!(hosts, [("x", 5432), ("::1", 5433)]);
         assert_eq!(
             (

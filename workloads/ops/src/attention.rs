@@ -132,7 +132,12 @@ impl Attention {
         let mut rivals = BTreeSet::new();
         self.contested.retain(|key, highest| {
             let is_overtaken = |epoch: Epoch| most == 1 && !epoch.is_none() && epoch < *highest;
-            let old = Vec::from_iter(self.holders.of(key).filter(|(_, claim)| is_overtaken(claim.epoch)));
+            let old: Vec<_> = self
+                .holders
+                .of(key)
+                .filter(|(_, claim)| is_overtaken(claim.epoch))
+                .into_iter()
+                .collect();
             rivals.extend(old.iter().map(|(name, _)| *name));
             !old.is_empty() || self.holders.of(key).count() > most
         });
@@ -218,7 +223,7 @@ impl Attention {
 
     fn note_work(&mut self, key: &str, host: Name, time: Nanos) {
         if self.holders.of(key).all(|(holder, _)| holder != host) {
-            let leaders = Vec::from_iter(self.holders.of(key).map(|(holder, _)| holder));
+            let leaders: Vec<_> = self.holders.of(key).map(|(holder, _)| holder).into_iter().collect();
             self.suspect(leaders.into_iter().chain([host]), time);
         } else if let Some(host) = self.hosts.get_mut(&host).filter(|_| self.first_lines < FIRST_LINES) {
             self.first_lines += u32::from(!std::mem::replace(&mut host.is_outdated, true));

@@ -184,7 +184,7 @@ impl Clients {
         let waited = now - self.stopped;
         loop {
             let is_open = |host: &Name| view.ready_hosts.contains(host) && !self.completed.contains(host);
-            let open = Vec::from_iter(self.log.hosts().filter(is_open));
+            let open: Vec<_> = self.log.hosts().filter(is_open).collect();
             let (op, is_late) = match self.stage {
                 Stage::Confirm | Stage::Stop => (Op::Digest, waited > SCAN_TIME),
                 Stage::Scan => (Op::Scan, waited > self.recovery + SCAN_TIME),

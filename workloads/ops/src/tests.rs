@@ -361,12 +361,20 @@ fn requests_after(bodies: Vec<Body>, paused: Option<Name>) -> Vec<usize> {
         },
     );
     requests.retain(|it| it.0 >= Nanos::secs(10));
-    Vec::from_iter((hosts().iter()).map(|host| requests.iter().filter(|it| it.1 == host.name).count()))
+    (hosts().iter())
+        .map(|host| requests.iter().filter(|it| it.1 == host.name).count())
+        .collect()
 }
 
 #[test]
 fn observers_are_asked_often_only_while_two_of_them_answer_as_leaders() {
-    let leaders = |count| Vec::from_iter(hosts().iter().take(count).map(|host| elected(host.name).body));
+    let leaders = |count| {
+        hosts()
+            .iter()
+            .take(count)
+            .map(|host| elected(host.name).body)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(requests_after(leaders(1), None), [1, 1, 1]);
     assert_eq!(requests_after(leaders(2), None), [100, 100, 1]);
     assert_eq!(requests_after(leaders(2), Some(hosts()[0].name)), [100, 1, 1]);
@@ -378,12 +386,14 @@ fn an_old_leader_is_asked_often_also_after_the_end_of_its_successor() {
     let reign = Reign(1);
     let why = String::new();
     let elections = hosts().into_iter().map(|it| it.name).zip([Epoch(1), Epoch(2)]);
-    let mut bodies = Vec::from_iter(elections.map(|(host, epoch)| Body::Elected {
-        host,
-        epoch,
-        token,
-        reign,
-    }));
+    let mut bodies: Vec<_> = elections
+        .map(|(host, epoch)| Body::Elected {
+            host,
+            epoch,
+            token,
+            reign,
+        })
+        .collect();
     let host = hosts()[1].name;
     bodies.push(Body::Deposed { host, reign, why });
     assert_eq!(requests_after(bodies, None), [100, 1, 1]);

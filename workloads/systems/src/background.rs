@@ -71,7 +71,7 @@ impl Settings {
 pub(crate) fn variables(plan: &Plan) -> Vec<(String, String)> {
     let settings = Settings::of(plan).ok().filter(|it| it.is_enabled);
     let json = settings.and_then(|it| serde_json::to_string(&it).ok());
-    Vec::from_iter(json.map(|json| (VARIABLE.to_string(), json)))
+    json.map(|json| (VARIABLE.to_string(), json)).into_iter().collect()
 }
 
 /// The background requests of one observer.

@@ -144,7 +144,7 @@ pub fn find_helper(kind: &str) -> Result<Helper> {
         let kinds: std::collections::BTreeSet<&str> = kinds.collect();
         format!(
             "unknown helper '{kind}': expected {helpers}",
-            helpers = Vec::from_iter(kinds).join(", ")
+            helpers = kinds.into_iter().collect::<Vec<_>>().join(", ")
         )
     })
 }

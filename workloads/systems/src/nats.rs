@@ -194,7 +194,10 @@ impl ObservedSystem for NatsSystem {
 /// term before it continues. Until 2.10.22, a server did not sync this file, and lowered its term when its log differed
 /// from the log of the leader.
 fn keeps_its_term(version: &str) -> bool {
-    let numbers = Vec::from_iter(version.split('.').map_while(|number| number.parse::<u32>().ok()));
+    let numbers: Vec<_> = version
+        .split('.')
+        .map_while(|number| number.parse::<u32>().ok())
+        .collect();
     numbers[..] >= [2, 10, 23][..]
 }
 

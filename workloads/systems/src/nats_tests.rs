@@ -30,7 +30,10 @@ fn each_host_runs_a_server_and_an_observer() {
 #[test]
 fn terms_are_durable_only_if_every_server_is_new_enough() {
     let is_durable = |versions: Option<&str>| {
-        let versions = BTreeMap::from_iter(versions.map(|all| ("nats-server".to_string(), all.to_string())));
+        let versions: BTreeMap<_, _> = versions
+            .map(|all| ("nats-server".to_string(), all.to_string()))
+            .into_iter()
+            .collect();
         let promises = promises_of_run(&NatsSystem, &Plan::new("nats", Environment::Local), &versions);
         let found = promises.iter().find(|p| p.guarantee == Guarantee::DurableEpochs);
         found.unwrap().holds != Holds::Never

@@ -132,10 +132,14 @@ fn is_dc(line: &str) -> Option<bool> {
 /// Returns the names and contents of the files that [`START`] needs.
 fn files(plan: &Plan, site: &ClusterLayout, hosts: &[Name]) -> [(&'static str, String); 3] {
     let token = options::parse_duration_as_millis(plan, TOKEN).expect("the plan was checked before the deployment");
-    let nodes = String::from_iter(hosts.iter().zip(1..).map(|(name, id)| {
-        let ip = site.host_locations[name].ip;
-        format!("node {{\nname: {name}\nnodeid: {id}\nring0_addr: {ip}\n}}\n")
-    }));
+    let nodes: String = hosts
+        .iter()
+        .zip(1..)
+        .map(|(name, id)| {
+            let ip = site.host_locations[name].ip;
+            format!("node {{\nname: {name}\nnodeid: {id}\nring0_addr: {ip}\n}}\n")
+        })
+        .collect();
     let corosync = format!(
         "totem {{\nversion: 2\ncluster_name: splitbrain\ntransport: udpu\ntoken: {token}\ntoken_coefficient: 0\n}}\n\
          quorum {{\nprovider: corosync_votequorum\ntwo_node: {two_node}\n}}\n\
@@ -145,7 +149,7 @@ fn files(plan: &Plan, site: &ClusterLayout, hosts: &[Name]) -> [(&'static str, S
     );
     let cib = CIB
         .replace("STONITH", &(has_stonith(plan) == Ok(true)).to_string())
-        .replace("HOSTS", &Vec::from_iter(hosts.iter().map(Name::as_str)).join(" "));
+        .replace("HOSTS", &hosts.iter().map(Name::as_str).collect::<Vec<_>>().join(" "));
     [
         ("corosync.conf", corosync),
         ("cib.xml", cib),

@@ -124,7 +124,8 @@ impl ServerGroup<'_> {
 /// Returns each port of each server.
 pub(crate) fn addresses(site: &ClusterLayout, servers: &[Name], ports: &[u16]) -> Vec<SocketAddr> {
     let ips = servers.iter().map(|server| site.host_locations[server].ip);
-    Vec::from_iter(ips.flat_map(|ip| ports.iter().map(move |&port| SocketAddr::new(ip, port))))
+    ips.flat_map(|ip| ports.iter().map(move |&port| SocketAddr::new(ip, port)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -142,9 +143,12 @@ mod tests {
     fn the_checkers_know_the_hosts_of_each_kind() {
         for service in crate::services::ALL {
             let plan = plan(&format!("nats@2.12.3:2,{},postgres", service.name));
-            let names = |group: &ServerGroup| Vec::from_iter(group.hosts().iter().map(|host| host.name));
-            let known = Vec::from_iter(plan.deploy.server_kinds().into_iter().map(|kind| kind.hosts));
-            assert_eq!((known.len(), known), (3, Vec::from_iter(all(&plan).iter().map(names))));
+            let names = |group: &ServerGroup| group.hosts().iter().map(|host| host.name).collect::<Vec<_>>();
+            let known: Vec<_> = plan.deploy.server_kinds().into_iter().map(|kind| kind.hosts).collect();
+            assert_eq!(
+                (known.len(), known),
+                (3, all(&plan).iter().map(names).collect::<Vec<_>>())
+            );
         }
     }
 

@@ -37,7 +37,11 @@ impl Request {
                 without_values(it)
             }
         });
-        Some(Vec::from_iter(kind.chain((!object.is_empty()).then_some(object))).join(" "))
+        Some(
+            kind.chain((!object.is_empty()).then_some(object))
+                .collect::<Vec<_>>()
+                .join(" "),
+        )
     }
 }
 
@@ -45,7 +49,11 @@ impl Request {
 pub(crate) fn fields(set: impl Iterator<Item = String>, tested: impl Iterator<Item = String>) -> String {
     let names = |all: &mut dyn Iterator<Item = String>| {
         let names = all.filter(|it| !it.starts_with(|letter: char| letter.is_ascii_digit()));
-        Vec::from_iter(names.take(MAX_FIELDS).map(|it| without_values(&it)))
+        names
+            .take(MAX_FIELDS)
+            .map(|it| without_values(&it))
+            .into_iter()
+            .collect::<Vec<_>>()
     };
     let mut words = names(&mut { set });
     let tested = names(&mut { tested });

@@ -52,7 +52,7 @@ impl Zookeeper {
     fn call(&mut self, fields: &mut Cursor, ledger: &mut Ledger) -> Result<()> {
         let call = int(fields)?;
         let operation = int(fields)?;
-        let mut requests = Vec::from_iter(change(operation, false, fields, ledger)?);
+        let mut requests: Vec<_> = change(operation, false, fields, ledger)?.into_iter().collect();
         if let Some((_, verb)) = READS.into_iter().find(|(number, _)| *number == operation) {
             requests.push(ledger.send(Line::of_key(verb, buffer(fields)?, &[]), verb.into(), Access::Read)?);
         } else if operation == MULTI {

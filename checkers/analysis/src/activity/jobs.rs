@@ -169,7 +169,7 @@ impl JobLog {
     /// one in which it began itself.
     pub fn gaps_by_fault<'a>(&self, faults: &'a FaultLog, end: Nanos) -> Vec<(&'a LoggedFault, Gap)> {
         let lead = (self.rhythm.usual_gap().unwrap_or(Nanos::MAX) * 2).max(Nanos::millis(500));
-        let gaps = Vec::from_iter(self.gaps(end));
+        let gaps: Vec<_> = self.gaps(end).collect();
         let mut longest = BTreeMap::<Option<u32>, Gap>::new();
         let injected = faults.faults().iter().filter(|fault| fault.id.is_some());
         for gap in &gaps {

@@ -26,7 +26,7 @@ pub struct KeyTicks {
 
 /// Returns the difference between most neighbours of the ascending `keys`.
 fn step(keys: &[u64]) -> Option<u64> {
-    let mut steps = Vec::from_iter(keys.windows(2).map(|pair| pair[1] - pair[0]));
+    let mut steps: Vec<_> = keys.windows(2).map(|pair| pair[1] - pair[0]).collect();
     steps.sort_unstable();
     let step = *steps.get(steps.len() / 2).filter(|_| keys.len() >= MIN_KEYS)?;
     (steps.iter().filter(|other| **other == step).count() * 2 > steps.len()).then_some(step)
@@ -50,10 +50,10 @@ impl KeyTicks {
     pub(super) fn of<'a>(jobs: impl Iterator<Item = (&'a str, Nanos)> + Clone) -> Option<KeyTicks> {
         let are_numbers = jobs.clone().all(|(key, _)| key.parse::<u64>().is_ok());
         let keys = jobs.map(|(key, time)| Some((tick(key)?, time)));
-        let keys = Vec::from_iter(keys.collect::<Option<BTreeMap<_, _>>>()?);
-        let step = step(&Vec::from_iter(keys.iter().map(|(key, _)| *key)))?;
+        let keys: Vec<_> = keys.collect::<Option<BTreeMap<_, _>>>()?.into_iter().collect();
+        let step = step(&keys.iter().map(|(key, _)| *key).collect::<Vec<_>>())?;
         let neighbours = keys.windows(2).filter(|pair| pair[1].0 - pair[0].0 == step);
-        let mut gaps = Vec::from_iter(neighbours.map(|pair| pair[1].1 - pair[0].1));
+        let mut gaps: Vec<_> = neighbours.map(|pair| pair[1].1 - pair[0].1).collect();
         gaps.sort_unstable();
         let median = gaps[gaps.len() / 2];
         let key = keys[keys.len() / 2].0 as f64;
@@ -129,7 +129,7 @@ mod tests {
             Some(2)
         );
         let times = ["00", "02", "04", "08"].map(|second| format!("2026-01-31 12:00:{second}+01:00"));
-        let jobs = Vec::from_iter(times.iter().map(String::as_str).zip([0, 2, 4, 8]));
+        let jobs: Vec<_> = times.iter().map(String::as_str).zip([0, 2, 4, 8]).collect();
         assert_eq!(missed(&jobs), Some(1));
         let of_day = [("12:00:59", 1), ("12:01:00", 2), ("12:01:01", 3), ("12:01:05", 7)];
         assert_eq!(missed(&of_day), Some(3));
@@ -151,8 +151,8 @@ mod tests {
 
     #[test]
     fn the_ticks_after_the_last_job_have_the_period_of_the_keys() {
-        let keys = Vec::from_iter((0..5).map(|n| (1_800_000_000 + n * 10).to_string()));
-        let catches_up = Vec::from_iter(keys.iter().map(String::as_str).zip([0, 40, 40, 40, 40]));
+        let keys: Vec<_> = (0..5).map(|n| (1_800_000_000 + n * 10).to_string()).collect();
+        let catches_up: Vec<_> = keys.iter().map(String::as_str).zip([0, 40, 40, 40, 40]).collect();
         let ticks = ticks(&catches_up).unwrap();
         assert!(ticks.follow_clock);
         assert_eq!(ticks.missed(Nanos::ZERO, Some(Nanos::secs(105))), 5);

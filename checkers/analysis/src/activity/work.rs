@@ -201,7 +201,7 @@ impl WorkLog {
 
     fn lines_in_order(&self) -> Vec<&Line> {
         let terms = self.workers.values().flat_map(|worker| &worker.terms);
-        let mut lines = Vec::from_iter(terms.flat_map(|term| term.lines.iter().chain(&term.writes)));
+        let mut lines: Vec<_> = terms.flat_map(|term| term.lines.iter().chain(&term.writes)).collect();
         lines.sort_by_key(|line| line.at);
         lines
     }

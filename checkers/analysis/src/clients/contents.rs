@@ -89,11 +89,13 @@ impl Loss<'_> {
 pub(super) fn group_losses<'a>(mut lost: Vec<(&'a Operation, Option<Name>, &'a Contents)>) -> Vec<Loss<'a>> {
     lost.sort_by_key(|(write, server, read)| (*server, read.event, write.end));
     let groups = lost.chunk_by(|a, b| (a.1, a.2.event) == (b.1, b.2.event) && b.0.end - a.0.end < MAX_PAUSE_IN_LOSS);
-    let mut losses = Vec::from_iter(groups.map(|group| Loss {
-        server: group[0].1,
-        writes: group.iter().map(|(write, ..)| *write).collect(),
-        read: group[0].2,
-    }));
+    let mut losses: Vec<_> = groups
+        .map(|group| Loss {
+            server: group[0].1,
+            writes: group.iter().map(|(write, ..)| *write).collect(),
+            read: group[0].2,
+        })
+        .collect();
     losses.sort_by_key(Loss::period);
     losses
 }

@@ -186,7 +186,7 @@ impl ClientLog {
             .iter()
             .filter(|it| it.outcome == Kind::Ok && counts(it))
             .map(|it| it.end);
-        let mut times = Vec::from_iter(ends.filter(|end| *end > start).chain([start]));
+        let mut times: Vec<_> = ends.filter(|end| *end > start).chain([start]).collect();
         times.sort_unstable();
         let gap = |from: Nanos, to: Nanos, ended| Gap {
             duration: to - from,
@@ -206,7 +206,7 @@ impl ClientLog {
         let durable = self.gaps(|write| Some(write.kind) == lost_kind && !lost.contains(&write.value));
         let has_reads = self.operations.iter().any(|it| !it.kind.is_write());
         let reads = has_reads.then(|| self.gaps(|it| !it.kind.is_write()));
-        let faults = Vec::from_iter(fault_log.faults().iter().filter(|fault| fault.id.is_some()));
+        let faults: Vec<_> = fault_log.faults().iter().filter(|fault| fault.id.is_some()).collect();
         // At a low rate, a fault can begin long after the last success.
         let lead = LOSS_LEAD + Nanos((2e9 / header.plan.rate) as u64);
         let longest_by_fault = |gaps: &[Gap]| {

@@ -272,7 +272,7 @@ impl ClientLog {
 
     /// Returns the acknowledged additions that a server lacks at the end, although it accepts writes.
     pub fn losses(&self) -> Vec<Loss<'_>> {
-        let writable = Vec::from_iter(self.contents().filter(|read| read.is_writable));
+        let writable: Vec<_> = self.contents().filter(|read| read.is_writable).collect();
         let lost = self.additions().filter_map(|write| {
             let read = writable
                 .iter()
@@ -288,17 +288,17 @@ impl ClientLog {
             let mut others = self.fault_free_writes.iter().filter(|(other, _)| other != server);
             others.any(|(_, other)| own.1.min(other.1) - own.0.max(other.0) >= MIN_COEXISTENCE)
         };
-        let mut members = BTreeSet::from_iter(
-            self.fault_free_writes
-                .iter()
-                .filter(coexists)
-                .map(|(server, _)| *server),
-        );
-        let at_end = BTreeSet::from_iter(
-            self.contents()
-                .filter(|read| read.is_writable)
-                .filter_map(|read| read.server),
-        );
+        let mut members: BTreeSet<_> = self
+            .fault_free_writes
+            .iter()
+            .filter(coexists)
+            .map(|(server, _)| *server)
+            .collect();
+        let at_end: BTreeSet<_> = self
+            .contents()
+            .filter(|read| read.is_writable)
+            .filter_map(|read| read.server)
+            .collect();
         if at_end.len() > 1 && self.contents_agree() {
             members.extend(at_end);
         }

@@ -258,7 +258,7 @@ impl KeyedHistory {
 
     /// Returns the keys. Numbers are in ascending order.
     pub fn keys(&self) -> Vec<&str> {
-        let mut keys = Vec::from_iter(self.keys.keys().map(String::as_str));
+        let mut keys: Vec<_> = self.keys.keys().map(String::as_str).into_iter().collect();
         keys.sort_unstable_by_key(|key| (key.len(), *key));
         keys
     }
@@ -266,13 +266,18 @@ impl KeyedHistory {
     /// Returns the events that only `key` has, without its work lines.
     pub fn changes_of(&self, key: &str) -> Vec<&Event> {
         let positions = self.keys.get(key).into_iter().flat_map(|key| &key.own);
-        Vec::from_iter(positions.map(|at| &self.own[*at]))
+        positions.map(|at| &self.own[*at]).collect()
     }
 
     /// Returns the positions of all events that only `key` has, in ascending order.
     pub fn positions_of(&self, key: &str) -> Vec<Position> {
         let work = self.work_of(key).iter().map(|work| work.at);
-        let mut all = Vec::from_iter(self.changes_of(key).into_iter().map(Event::position).chain(work));
+        let mut all: Vec<_> = self
+            .changes_of(key)
+            .into_iter()
+            .map(Event::position)
+            .chain(work)
+            .collect();
         all.sort();
         all
     }

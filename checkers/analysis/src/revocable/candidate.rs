@@ -92,7 +92,7 @@ fn is_renewed(grant: &Grant) -> bool {
 impl<'a> Candidate<'a> {
     /// `grants` are those of one lock. Returns `None` if another replica holds it.
     pub fn of(grants: &[&'a Grant], reign: &Reign) -> Option<Candidate<'a>> {
-        let mut open = Vec::from_iter(grants.iter().copied().filter(|it| it.closed.is_none()));
+        let mut open: Vec<_> = grants.iter().copied().filter(|it| it.closed.is_none()).collect();
         let is_free = open.is_empty();
         let intermittent = reign.intermittent(grants);
         open.extend(intermittent.filter(|_| is_free));

@@ -147,7 +147,7 @@ impl LockEvidence {
             }
         }
         locks.retain(|_, grants| grants.len() > 1 || grants.iter().any(|grant| grant.closed.is_none()));
-        let locks = Vec::from_iter(locks.into_values());
+        let locks: Vec<_> = locks.into_values().collect();
         let keys = (self.elections.iter()).filter(|(own, _)| key.is_none_or(|key| key == *own));
         let mut choices = keys.filter_map(|(key, elections)| {
             let election = elections.iter().rfind(|it| it.host == host && !it.is_over)?;
@@ -183,7 +183,11 @@ struct Reign<'a> {
 impl Reign<'_> {
     fn choose(&self) -> Result<Revocable, String> {
         let host = self.host;
-        let mut all = Vec::from_iter(self.locks.iter().filter_map(|grants| Candidate::of(grants, self)));
+        let mut all: Vec<_> = self
+            .locks
+            .iter()
+            .filter_map(|grants| Candidate::of(grants, self))
+            .collect();
         all.sort_by_key(|it| it.doubt);
         let beats_all = |one: &&Candidate| {
             all.iter()
@@ -212,7 +216,7 @@ impl Reign<'_> {
 fn remedy(locks: &[Candidate]) -> String {
     let plausible = locks.iter().filter(|it| it.is_worth_naming());
     let strongest = plausible.clone().filter_map(|it| it.demand).max();
-    match Vec::from_iter(plausible.filter(|it| it.demand == strongest))[..] {
+    match plausible.filter(|it| it.demand == strongest).collect::<Vec<_>>()[..] {
         [lock] => format!(
             "if '{}' is the election lock, set prefix = {:?} in [deploy.witness]",
             lock.name, lock.plain_name
@@ -226,7 +230,13 @@ fn list<'a>(mut locks: impl Iterator<Item = &'a Candidate<'a>>) -> String {
         Some(doubt) => format!("'{}' ({doubt})", lock.name),
         None => format!("'{}'", lock.name),
     };
-    let named = Vec::from_iter(locks.by_ref().take(MAX_NAMED).map(describe)).join(", ");
+    let named = locks
+        .by_ref()
+        .take(MAX_NAMED)
+        .map(describe)
+        .into_iter()
+        .collect::<Vec<_>>()
+        .join(", ");
     match locks.count() {
         0 => named,
         more => format!("{named} and {more} more"),

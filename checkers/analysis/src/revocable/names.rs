@@ -1,7 +1,9 @@
 //! Compares the names of locks by their words.
 
 fn words(name: &str) -> Vec<&str> {
-    Vec::from_iter(name.split(|c: char| !c.is_alphanumeric()).filter(|it| !it.is_empty()))
+    name.split(|c: char| !c.is_alphanumeric())
+        .filter(|it| !it.is_empty())
+        .collect()
 }
 
 /// Returns `true` if `name` contains the words of `part`.

@@ -92,7 +92,10 @@ fn choice(setting: &str, script: &str) -> String {
         replicated: server == LockServer::Etcd,
         note: String::new(),
     };
-    let mut steps = Vec::from_iter(script.split(';').map(|step| Vec::from_iter(step.split_whitespace())));
+    let mut steps: Vec<_> = script
+        .split(';')
+        .map(|step| step.split_whitespace().collect::<Vec<_>>())
+        .collect();
     let time = |words: &[&str]| Nanos::secs(words[0].parse().unwrap());
     steps.sort_by_key(|words| time(words));
     for (words, index) in steps.iter().zip(0..) {

@@ -214,7 +214,7 @@ impl Learned {
         // A poll goes on inside the lock, but also far from it.
         let most = work.clone().count() * 4;
         let is_routine = |step: &StepEvent| counts.get(&step.step).is_some_and(|count| *count > most);
-        let work = BTreeSet::from_iter(work.map(|it| it.object().to_lowercase()));
+        let work: BTreeSet<_> = work.map(|it| it.object().to_lowercase()).collect();
         for (host, mut steps) in std::mem::take(&mut moments.steps) {
             steps.sort_by_key(|step| step.sent);
             let mut last_changes = BTreeMap::new();

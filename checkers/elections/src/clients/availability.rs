@@ -46,11 +46,10 @@ fn describe(state: &State, gap: Gap, guarantee: Guarantee, title: String) -> Fac
         .attempts()
         .filter(|attempt| attempt.end > gap.from && attempt.begin < to);
     let event = |it: Option<&Operation>| it.map(|it| log.source(it).event);
-    let evidence = Vec::from_iter(
-        event(attempts.clone().next())
-            .into_iter()
-            .chain(event(attempts.clone().next_back())),
-    );
+    let evidence: Vec<_> = event(attempts.clone().next())
+        .into_iter()
+        .chain(event(attempts.clone().next_back()))
+        .collect();
     let story = vec![format!("In this time, {}.", frequent_errors(log, attempts))];
     fact(guarantee, title, story, &evidence, &[]).lasting(gap.from, to)
 }
@@ -77,15 +76,17 @@ fn judge_outage(state: &State) -> Verdict {
     let proven = faults
         .iter()
         .filter(|it| Some(attempted_time(state, it.write_outage)) > bound);
-    let anomalies = Vec::from_iter(proven.map(|it| {
-        let gap = it.write_outage;
-        let bound = bound.unwrap_or_default();
-        let title = format!(
-            "no write was acknowledged for {} ({}), and max-outage is {bound}",
-            gap.duration, it.description
-        );
-        describe(state, gap, Guarantee::Outage, title).judge(state)
-    }));
+    let anomalies: Vec<_> = proven
+        .map(|it| {
+            let gap = it.write_outage;
+            let bound = bound.unwrap_or_default();
+            let title = format!(
+                "no write was acknowledged for {} ({}), and max-outage is {bound}",
+                gap.duration, it.description
+            );
+            describe(state, gap, Guarantee::Outage, title).judge(state)
+        })
+        .collect();
     let summary = format!("the longest time without an acknowledged write was {writes}");
     let mut verdict = match anomalies.is_empty() && !faults.is_empty() {
         true => Verdict::unknown(

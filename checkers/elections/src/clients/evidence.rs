@@ -23,10 +23,14 @@ pub(super) fn frequent_errors<'a>(log: &'a ClientLog, operations: impl Iterator<
     for error in operations.filter_map(|it| log.source(it).error.as_ref()) {
         *counts.entry(error).or_insert(0) += 1;
     }
-    let mut errors = Vec::from_iter(counts);
+    let mut errors: Vec<_> = counts.into_iter().collect();
     // An answer of a server explains more than a port that is closed.
     errors.sort_by_key(|(error, count)| (error.starts_with(OperationGroup::NO_CONNECTION), Reverse(*count)));
-    let quoted = Vec::from_iter(errors.iter().take(QUOTED_ERRORS).map(|(error, _)| format!("'{error}'")));
+    let quoted: Vec<_> = errors
+        .iter()
+        .take(QUOTED_ERRORS)
+        .map(|(error, _)| format!("'{error}'"))
+        .collect();
     if quoted.is_empty() {
         "no client reported an error".into()
     } else {
@@ -61,7 +65,9 @@ fn judge(state: &State) -> Verdict {
     }
     let servers = |only_ok: bool| {
         let operations = log.operations.iter().filter(|it| !only_ok || it.outcome == Kind::Ok);
-        BTreeSet::from_iter(operations.filter_map(|it| log.source(it).server))
+        operations
+            .filter_map(|it| log.source(it).server)
+            .collect::<BTreeSet<_>>()
     };
     let silent = &servers(false) - &servers(true);
     let client = state.header.plan.deploy.client.as_ref();

@@ -45,13 +45,16 @@ fn completed(log: &ClientLog) -> Vec<&Operation> {
 /// Returns the history for the checker. The process of an operation is its position in `completed`.
 fn history(log: &ClientLog, completed: &[&Operation]) -> Result<History, String> {
     // Of the writes with an unknown outcome, only those matter that a read has returned.
-    let pending = BTreeMap::from_iter(completed.iter().filter_map(|it| match log.origin(it.value) {
-        Origin::Reported(write) if write.outcome == Kind::Info || Some(write.begin) <= log.judged_from => {
-            Some((it.value, write.begin))
-        }
-        Origin::Unreported(started) => Some((it.value, started)),
-        _ => None,
-    }));
+    let pending: BTreeMap<_, _> = completed
+        .iter()
+        .filter_map(|it| match log.origin(it.value) {
+            Origin::Reported(write) if write.outcome == Kind::Info || Some(write.begin) <= log.judged_from => {
+                Some((it.value, write.begin))
+            }
+            Origin::Unreported(started) => Some((it.value, started)),
+            _ => None,
+        })
+        .collect();
     let mut events = Vec::new();
     for (process, it) in (0..).zip(completed) {
         let is_write = it.kind.is_write();
@@ -99,8 +102,8 @@ fn describe(log: &ClientLog, title: String, operations: &[&Operation]) -> Fact {
             source.host, source.event.index
         )
     };
-    let evidence = Vec::from_iter(operations.iter().map(|it| log.source(it).event));
-    let hosts = Vec::from_iter(operations.iter().filter_map(|it| log.source(it).server));
+    let evidence: Vec<_> = operations.iter().map(|it| log.source(it).event).collect();
+    let hosts: Vec<_> = operations.iter().filter_map(|it| log.source(it).server).collect();
     fact(
         Guarantee::Linearizable,
         title,
@@ -162,7 +165,7 @@ fn judge(state: &State) -> Verdict {
                 .get(history.describe_call(0, *call).0.process as usize)
                 .copied()
         };
-        let conflict = Vec::from_iter(result.conflicting_calls.iter().filter_map(operation));
+        let conflict: Vec<_> = result.conflicting_calls.iter().filter_map(operation).collect();
         anomalies.push(describe(
             log,
             "reads saw the writes of the register in no consistent order".into(),

@@ -93,11 +93,10 @@ fn judge_values(state: &State) -> Verdict {
     // A template or a command of the plan can also pick up numbers that are no values of this run.
     let has_driver = client.is_some_and(|client| client.read.is_none() && client.get.is_none());
     let invented = describe(state, &foreign, "that nobody wrote").filter(|_| has_driver);
-    let anomalies = Vec::from_iter(
-        invented
-            .into_iter()
-            .chain(describe(state, &rejected, "whose write was rejected")),
-    );
+    let anomalies: Vec<_> = invented
+        .into_iter()
+        .chain(describe(state, &rejected, "whose write was rejected"))
+        .collect();
     match (anomalies.first(), foreign.keys().next()) {
         (Some(first), _) => Verdict::new(WRITTEN_VALUES.name, first.title.clone(), anomalies),
         (None, Some(value)) => Verdict::unknown(
@@ -143,7 +142,7 @@ fn judge_replicas(state: &State) -> Verdict {
                 "Both had not changed for {recovery} (#{}, #{}).",
                 read.event.index, reference.event.index
             );
-            let hosts = Vec::from_iter(read.server.into_iter().chain(reference.server));
+            let hosts: Vec<_> = read.server.into_iter().chain(reference.server).collect();
             let mut found = fact(
                 Guarantee::ReplicaAgreement,
                 title,
@@ -167,7 +166,12 @@ fn judge_replicas(state: &State) -> Verdict {
     } else if is_changing {
         return unknown("the servers have different values, which were still changing");
     }
-    match BTreeSet::from_iter(log.contents().filter_map(|read| read.server)).len() {
+    match log
+        .contents()
+        .filter_map(|read| read.server)
+        .collect::<BTreeSet<_>>()
+        .len()
+    {
         ..2 if state.promise_for(Guarantee::ReplicaAgreement).is_some() => {
             unknown("only one server was read: use {name} in the url")
         }

@@ -69,7 +69,7 @@ fn describe(state: &State, loss: &Loss, guarantee: Guarantee, title: String) -> 
     let mut story = vec![format!("The first lost write was {}.", told(first))];
     story.extend((first != last).then(|| format!("The last lost write was {}.", told(last))));
     let mut evidence = vec![log.source(first).event, log.source(last).event, loss.read.event];
-    let mut hosts = Vec::from_iter(loss.server.into_iter().chain(loss.read.server));
+    let mut hosts: Vec<_> = loss.server.into_iter().chain(loss.read.server).collect();
     if let Some((server, write)) = rival(state, loss) {
         story.push(format!(
             "Meanwhile, {server} acknowledged a write that survived: {}.",
@@ -112,17 +112,24 @@ pub(super) fn evidence(state: &State) -> Result<Evidence, String> {
         }
         lost
     };
-    let acknowledged = Vec::from_iter(log.additions().map(|it| it.end));
+    let acknowledged: Vec<_> = log.additions().map(|it| it.end).collect();
     let lost_count = losses.iter().flat_map(|it| &it.writes).count();
     let all = count(acknowledged.len() as u64, "acknowledged write", "acknowledged writes");
-    let holders = BTreeSet::from_iter(log.contents().filter(|read| read.is_writable).map(|read| read.name()));
+    let holders: BTreeSet<_> = log
+        .contents()
+        .filter(|read| read.is_writable)
+        .map(|read| read.name())
+        .collect();
     let span = figures.iter().map(|it| it.lost_span).max().unwrap_or_default();
     Ok(Evidence {
         acknowledged,
         lost_count,
         groups: losses.iter().map(group).collect(),
         summary: match lost_count {
-            0 => format!("each of the {all} is on {}", Vec::from_iter(holders).join(", ")),
+            0 => format!(
+                "each of the {all} is on {}",
+                holders.into_iter().collect::<Vec<_>>().join(", ")
+            ),
             _ => format!("{lost_count} of {all} were lost"),
         },
         figures: vec![figure("lost span max", span.as_secs_f64(), "s")],
@@ -145,17 +152,20 @@ pub(crate) fn judge_exclusion(state: &State) -> Verdict {
     if !log.additions().any(|write| log.source(write).server.is_some()) {
         return Verdict::not_applicable(EXCLUSION, "the clients cannot tell which server answers");
     }
-    let anomalies = Vec::from_iter(losses.iter().filter_map(|loss| {
-        let loser = loss.server?;
-        let (winner, _) = rival(state, loss)?;
-        let title = format!(
-            "{loser} and {winner} both acknowledged writes, and {} lacks those of {loser}",
-            loss.read.name()
-        );
-        let mut lost = describe(state, loss, Guarantee::Exclusion, title);
-        lost.fact.kind = table::Kind::RivalWrites;
-        Some(lost.judge(state))
-    }));
+    let anomalies: Vec<_> = losses
+        .iter()
+        .filter_map(|loss| {
+            let loser = loss.server?;
+            let (winner, _) = rival(state, loss)?;
+            let title = format!(
+                "{loser} and {winner} both acknowledged writes, and {} lacks those of {loser}",
+                loss.read.name()
+            );
+            let mut lost = describe(state, loss, Guarantee::Exclusion, title);
+            lost.fact.kind = table::Kind::RivalWrites;
+            Some(lost.judge(state))
+        })
+        .collect();
     let summary = match anomalies.len() {
         0 => "no server lost writes while another one acknowledged writes".to_string(),
         n => format!(

@@ -41,7 +41,7 @@ fn final_leaders(state: &State) -> Vec<Name> {
         .final_answers
         .iter()
         .filter(|belief| belief.leadership_claim().is_some());
-    let leaders = Vec::from_iter(claims.map(|belief| belief.host));
+    let leaders: Vec<_> = claims.map(|belief| belief.host).collect();
     match state.final_agreement() {
         Agreement::Agreed(..) => leaders,
         _ if leaders.len() > 1 => leaders,
@@ -101,12 +101,11 @@ impl Scans {
         } else if state.shape.is_keyed() {
             return Err("a final leader did not report its rows".into());
         }
-        let losses = Vec::from_iter(
-            leaders
-                .iter()
-                .filter_map(|leader| Some((*leader, self.lost_by(*leader)?))),
-        );
-        let lost = BTreeSet::from_iter(losses.iter().flat_map(|(_, rows)| rows).map(|row| row.value));
+        let losses: Vec<_> = leaders
+            .iter()
+            .filter_map(|leader| Some((*leader, self.lost_by(*leader)?)))
+            .collect();
+        let lost: BTreeSet<_> = losses.iter().flat_map(|(_, rows)| rows).map(|row| row.value).collect();
         // With a wrong pattern, a replica that lags behind can look like a leader.
         let may_be_one_leader = state.step_downs.is_missing && leaders.len() > 1;
         let losers = losses.iter().filter(|(_, rows)| !rows.is_empty()).count();
@@ -136,14 +135,14 @@ impl Scans {
                     .map(|(leader, rows)| format!("{leader} lacks {}", rows.len()));
                 format!(
                     "{names} lead at the end: of {rows}, {}",
-                    Vec::from_iter(each).join(", and ")
+                    each.collect::<Vec<_>>().join(", and ")
                 )
             }
         };
         let mut groups = Vec::new();
         for (leader, rows) in &losses {
-            for writer in BTreeSet::from_iter(rows.iter().map(|row| row.host)) {
-                let own = Vec::from_iter(rows.iter().copied().filter(|row| row.host == writer));
+            for writer in rows.iter().map(|row| row.host).collect::<BTreeSet<_>>() {
+                let own: Vec<_> = rows.iter().copied().filter(|row| row.host == writer).collect();
                 groups.push(Lost {
                     fact: describe(&own, *leader, leaders.len() > 1, self.scans[leader].invoked),
                     server: Some(writer),

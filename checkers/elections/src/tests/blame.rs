@@ -3,11 +3,10 @@ use super::*;
 
 fn titles(checker: &str, events: &str, until: [u64; 2]) -> Vec<String> {
     let answers = |host, from, to| {
-        String::from_iter(
-            (from..to)
-                .step_by(100)
-                .map(|at| format!("{at}..{at} {host} leads 0/1;")),
-        )
+        (from..to)
+            .step_by(100)
+            .map(|at| format!("{at}..{at} {host} leads 0/1;"))
+            .collect::<String>()
     };
     let answers = answers("n1", 100, until[0]) + &answers("n2", 5100, until[1]);
     let text = format!("10 n1 elected 0/1; 5000 n2 elected 0/1; {answers} {events}");

@@ -46,7 +46,7 @@ impl Story {
         started.clients = vec![1, 2, 3];
         story.report(UnsolicitedEvent::Clients(started));
         story.phase(RunPhase::Faults);
-        let values = Vec::from_iter((0..40).map(|_| story.write(1, Add, Kind::Ok)));
+        let values: Vec<_> = (0..40).map(|_| story.write(1, Add, Kind::Ok)).collect();
         (story, values)
     }
 
@@ -154,7 +154,7 @@ impl Story {
             .into_iter()
             .find(|it| it.checker == checker)
             .unwrap();
-        let titles = String::from_iter(verdict.anomalies.iter().map(|it| it.title.as_str()));
+        let titles: String = verdict.anomalies.iter().map(|it| it.title.as_str()).collect();
         assert!(
             verdict.validity == validity && (verdict.summary.clone() + &titles).contains(words),
             "{verdict:#?}"

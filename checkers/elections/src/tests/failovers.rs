@@ -98,7 +98,10 @@ fn failovers_are_grouped_by_the_kind_of_fault() {
     let text = "0 n1 elected 1/1; 10 fault 1 kill n1; 50 n2 elected 2/1; 60 heal 1; 100 fault 2 kill n2; \
                 110 n3 elected 3/1; 120 heal 2; 200 fault 3 pause n3; 500 n1 elected 4/2; 600 phase end";
     let figures = verdict(&header(), "recovery", text).measurements;
-    let figures = Vec::from_iter(figures.iter().map(|figure| format!("{} {}", figure.name, figure.value)));
+    let figures: Vec<_> = figures
+        .iter()
+        .map(|figure| format!("{} {}", figure.name, figure.value))
+        .collect();
     assert_eq!(
         figures.join(", "),
         "failovers 3, failovers unmeasured 0, failover p50 0.04, failover p90 0.3, failover max 0.3, \

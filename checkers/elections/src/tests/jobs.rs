@@ -15,7 +15,7 @@ pub(super) fn pool(keys: &str) -> Header {
 /// Returns a run in which n1 runs the job T at the time T, every 200 ms until `last`.
 fn ticks(last: u64, events: &str) -> String {
     let job = |at: u64| format!("{at} n1 starts {at}; {} n1 finishes {at};", at + 5);
-    let jobs = String::from_iter((200..=last).step_by(200).map(job));
+    let jobs: String = (200..=last).step_by(200).map(job).collect();
     run(&format!("{jobs} {events}; {}", answers(&[], 0, 5200)), 5100)
 }
 
@@ -135,11 +135,10 @@ fn a_pattern_that_matches_two_lines_of_each_job_accuses_nobody() {
     let on_each_host = ticks(5000, "").replace("n1 finishes", "n2 starts");
     check(&pool(""), ONCE, &on_each_host, Validity::Invalid, "25 of 25 jobs");
     let logged_twice = ticks(5000, "").replace("n1 finishes", "n1 starts");
-    let of_n2 = String::from_iter(
-        (200..=5000)
-            .step_by(200)
-            .map(|at| format!("{} n2 starts {at};", at + 9)),
-    );
+    let of_n2: String = (200..=5000)
+        .step_by(200)
+        .map(|at| format!("{} n2 starts {at};", at + 9))
+        .collect();
     check(
         &pool(""),
         ONCE,
@@ -197,7 +196,7 @@ fn a_clock_does_not_run_out_of_jobs() {
             "give the program jobs",
         );
         let job = |at: u64| format!("{at} n1 starts {};", 1_800_000_000_000 + at);
-        let jobs = String::from_iter((200..=1000).step_by(200).map(job));
+        let jobs: String = (200..=1000).step_by(200).map(job).collect();
         let timed = run(&format!("{jobs} {faults}; {}", answers(&[], 0, 5200)), 5100);
         check(
             &pool(""),

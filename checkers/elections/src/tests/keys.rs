@@ -210,7 +210,7 @@ fn keys_that_are_used_once_need_no_leader_but_must_go_on() {
 #[test]
 fn a_lock_that_is_released_all_the_time_needs_no_final_holder() {
     let lock = |at: u64| format!("{at} n1 elected 0/{at}; {} n1 deposed {at};", at + 50);
-    let locks = |to: u64| keyed_run(&String::from_iter((140..to).step_by(300).map(lock)), 5100);
+    let locks = |to: u64| keyed_run(&(140..to).step_by(300).map(lock).collect::<String>(), 5100);
     for checker in ["final-agreement", "stability", "recovery"] {
         check(&unkeyed(""), checker, &locks(5000), Validity::Valid, "the lock");
     }
@@ -392,7 +392,7 @@ proptest! {
         };
         let header = excusing(keyed(&format!(r#""keys":3,"holders":{holders},"#)));
         let merged = judge(&header, &history(&generated(&terms, &fault, None)));
-        let mut found = Vec::from_iter(merged.iter().flat_map(|verdict| &verdict.anomalies).map(|a| describe("", a)));
+        let mut found: Vec<_> = merged.iter().flat_map(|verdict| &verdict.anomalies).map(|a| describe("", a)).collect();
         let mut expected = Vec::new();
         for key in 0..3 {
             let header = excusing(unkeyed(&format!(r#""holders":{holders},"#)));

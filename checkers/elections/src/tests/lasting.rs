@@ -28,15 +28,21 @@ const PAUSED: &str = "60 phase faults; 1001..1002 fault 1 pause n1; 3000..3001 h
 #[test]
 fn a_run_goes_on_until_rare_work_has_enough_lines() {
     let header = with_bound(unkeyed(""), Guarantee::Recovery, 100);
-    let work = String::from_iter((0..10).map(|round| format!("{} n1 works;", 100 + round * 5000)));
+    let work: String = (0..10)
+        .map(|round| format!("{} n1 works;", 100 + round * 5000))
+        .collect();
     let text = format!("50 n1 elected 0/1; {work} 11000 phase faults; 12000 phase recovery");
     assert_eq!([31_000, 36_000].map(|now| prolongs(&header, &text, now)), [true, false]);
 }
 
 #[test]
 fn a_run_goes_on_until_double_work_has_ended_or_is_proven() {
-    let lines =
-        |host, verb, from, to| String::from_iter((from..to).step_by(100).map(|at| format!("{at} {host} {verb};")));
+    let lines = |host, verb, from, to| {
+        (from..to)
+            .step_by(100)
+            .map(|at| format!("{at} {host} {verb};"))
+            .collect::<String>()
+    };
     for (header, changes, verb) in [
         (
             unkeyed(""),
@@ -133,7 +139,7 @@ fn a_lock_that_stays_idle_is_a_hazard_and_one_that_is_passed_on_is_not() {
             let reign = 1 + n / 2;
             format!("{at} n{host} elected 0/{reign}; {} n{host} deposed {reign};", at + held)
         };
-        run(&String::from_iter((0..4).map(turn)), 5000)
+        run(&(0..4).map(turn).collect::<String>(), 5000)
     };
     let of = |keys: &str| {
         let mut header = unkeyed(r#""failure-timeout":"1500ms","#);
@@ -168,7 +174,12 @@ fn steady_work_must_resume_under_a_leader() {
             5100,
         )
     };
-    let lines = |from, to| String::from_iter((from..to).step_by(100).map(|at: u64| format!("{at} n1 works;")));
+    let lines = |from, to| {
+        (from..to)
+            .step_by(100)
+            .map(|at: u64| format!("{at} n1 works;"))
+            .collect::<String>()
+    };
     let recovery = |work, validity, words| check(&unkeyed(""), "recovery", &text(work), validity, words);
     recovery(
         lines(100, 2100),
@@ -207,7 +218,12 @@ fn a_failover_is_bounded_by_the_lease_unless_a_server_has_restarted() {
 #[test]
 fn a_leader_that_hangs_beside_a_healthy_majority_is_a_hazard() {
     let header = with_bound(unkeyed(""), Guarantee::Progress, 2);
-    let lines = |from, to| String::from_iter((from..to).step_by(100).map(|at: u64| format!("{at} n1 works;")));
+    let lines = |from, to| {
+        (from..to)
+            .step_by(100)
+            .map(|at: u64| format!("{at} n1 works;"))
+            .collect::<String>()
+    };
     let progress = |events: String, validity, words| {
         let faults = "1001..1010 fault 1 pause n3; 4500..4510 heal 1 resume n3";
         let text = format!("50 n1 elected 0/1; {faults}; {events} {}", answers(&["n1"], 0, 5300));
@@ -236,7 +252,7 @@ fn a_long_time_without_a_job_shows_in_the_ticks_and_is_charged_to_one_fault() {
         run(
             &format!(
                 "{} {faults}; {}",
-                String::from_iter(early.chain(late).map(job)),
+                early.chain(late).map(job).collect::<String>(),
                 answers(&[], 0, 5200)
             ),
             5100,

@@ -19,7 +19,7 @@ fn a_pause_of_the_program_hides_no_overlap_of_machines() {
     let mut events = history(&format!(
         "1 n2 matches deposed; 10 n1 elected 0/1; 100..110 fault 1 pause n1; 200 n2 elected 0/1; {}
          3950 n2 deposed 1; 3960..3970 n1 leads 0/1",
-        String::from_iter(answers)
+        answers.collect::<String>()
     ));
     for event in &mut events {
         if let Body::Fault(step) = &mut event.body {

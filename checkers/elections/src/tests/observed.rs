@@ -102,7 +102,7 @@ fn late_lines_and_early_lines_are_no_overlap() {
             n / 2 + 1
         )
     };
-    check(WORK, &String::from_iter((0..6).map(reign)), Validity::Valid, "");
+    check(WORK, &(0..6).map(reign).collect::<String>(), Validity::Valid, "");
 }
 
 /// Returns a history that ends with the leader n2 and lists these writers.
@@ -173,7 +173,7 @@ fn too_few_lines_or_rows_prove_nothing() {
     let handover = "10 n1 elected 0/1; 1000 n1 deposed 1; 2000 n2 elected 0/1";
     check(EFFECTS, &listed(handover, "n1 n2"), Validity::Unknown, "only 2 rows");
     // Without answers between the lines, all of them may come from one late buffer.
-    let unordered = String::from_iter((1..20).map(|n| format!("{n}00 n1 works;")));
+    let unordered: String = (1..20).map(|n| format!("{n}00 n1 works;")).collect();
     check(
         WORK,
         &unordered,
@@ -215,7 +215,10 @@ fn work_that_goes_on_ends_the_doubt_about_a_step_down() {
 #[test]
 fn a_wrong_pattern_does_not_turn_handovers_into_double_work() {
     let turns = [("n1", 100), ("n2", 3100), ("n1", 6100), ("n2", 9100)];
-    let lines = String::from_iter(turns.map(|(host, from)| working(host, from, from + 2900)));
+    let lines: String = turns
+        .map(|(host, from)| working(host, from, from + 2900))
+        .into_iter()
+        .collect();
     let text = format!("10 n1 elected 0/1; 3000 n2 elected 0/1; {lines}");
     check(WORK, &text, Validity::Valid, "");
     check(WORK, &format!("1 n3 matches deposed; {text}"), Validity::Invalid, "");

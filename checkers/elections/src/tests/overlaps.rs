@@ -40,5 +40,5 @@ fn leaders_at_work_rank_before_frozen_leaders() {
     let found = verdict(&header(), "exclusion", &text).anomalies;
     let ranked = found.iter().map(|a| (a.overlap.unwrap().running, a.is_brief_overlap()));
     let expected = [(10, false), (1000, false), (70, true)].map(|(ms, is_brief)| (Nanos::millis(ms), is_brief));
-    assert_eq!(Vec::from_iter(ranked), expected);
+    assert_eq!(ranked.collect::<Vec<_>>(), expected);
 }

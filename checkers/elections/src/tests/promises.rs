@@ -197,7 +197,7 @@ fn each_of_two_final_leaders_must_have_all_rows() {
     let found = with_two_leaders(&header(), "1", "2 3");
     let summary = "n1 and n2 lead at the end: of 3 acknowledged rows, n1 lacks 2, and n2 lacks 1";
     assert_eq!((found.validity, found.summary.as_str()), (Validity::Invalid, summary));
-    let titles = Vec::from_iter(found.anomalies.iter().map(|anomaly| anomaly.title.as_str()));
+    let titles: Vec<_> = found.anomalies.iter().map(|anomaly| anomaly.title.as_str()).collect();
     let expected = [
         "n1 acknowledged 1 row that the final leader n2 does not have",
         "n2 acknowledged 2 rows that the final leader n1 does not have",
@@ -215,7 +215,9 @@ fn each_of_two_final_leaders_must_have_all_rows() {
 #[test]
 fn few_rows_prove_nothing_about_a_fault() {
     let run = |rows: u64, fault: u64| {
-        let inserts = String::from_iter((1..=rows).map(|n| format!("{n}0..{n}1 n1 inserts {n}; 9075 n1 rows {n};")));
+        let inserts: String = (1..=rows)
+            .map(|n| format!("{n}0..{n}1 n1 inserts {n}; 9075 n1 rows {n};"))
+            .collect();
         format!(
             "5 n1 elected 7/1; {inserts} {fault}..{fault} fault 1 pause n2; 9000 phase final; 9060..9061 n1 leads 7/1;
              9060..9061 n2 follows 7 n1; 9060..9061 n3 follows 7 n1; 9070..9080 n1 scans"

@@ -11,7 +11,10 @@ pub(super) fn parse(word: &str, w: &mut Words) -> UnsolicitedEvent {
             key: key[1..].parse().unwrap(),
             deleted: key.starts_with('-'),
         };
-        Vec::from_iter(w.0.by_ref().map(|it| change(it.split_once(':').unwrap())))
+        w.0.by_ref()
+            .map(|it| change(it.split_once(':').unwrap()))
+            .into_iter()
+            .collect::<Vec<_>>()
     };
     match word {
         "revision" => UnsolicitedEvent::Revision(MemberRevision {
@@ -37,7 +40,7 @@ fn assert_violations(checker: &str, cases: &[(&str, &str)]) {
         let verdicts = judge(&etcd(), &history(text));
         let verdict = verdicts.iter().find(|it| it.checker == checker).unwrap();
         let violations = verdict.anomalies.iter().filter(|it| it.severity == Severity::Violation);
-        let titles = Vec::from_iter(violations.map(|it| it.title.as_str()));
+        let titles: Vec<_> = violations.map(|it| it.title.as_str()).collect();
         assert_eq!(titles.join("; "), *expected, "{text}");
     }
 }

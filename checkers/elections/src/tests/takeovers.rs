@@ -17,11 +17,10 @@ fn awaiting(mut header: Header) -> Header {
 
 /// Returns a run in which a fault hits n1 from 1 s to 3 s, while n2 answers that it follows.
 fn removed(fault: &str, events: &str) -> String {
-    let standby = String::from_iter(
-        (1100..3000)
-            .step_by(100)
-            .map(|at| format!("{at}..{} n2 follows;", at + 5)),
-    );
+    let standby: String = (1100..3000)
+        .step_by(100)
+        .map(|at| format!("{at}..{} n2 follows;", at + 5))
+        .collect();
     run(
         &format!("1001..1002 fault 1 {fault}; 3010..3011 heal 1; {standby} {events}"),
         5100,

@@ -92,7 +92,7 @@ fn one_late_write_is_a_hazard_unless_its_host_was_elected_again() {
 fn writes_that_the_network_has_delayed_have_no_order() {
     for (old, new) in [("", ""), ("token=1", "token=2")] {
         let delayed = |n: u64| format!("{0} n1 wrote sent={1} ended={0} {old};", 2000 + n * 300, 900 + n);
-        let text = handover(old, new, &String::from_iter((0..5).map(delayed)));
+        let text = handover(old, new, &(0..5).map(delayed).collect::<String>());
         check(&with_log(), WORK, &text, Valid, "");
         check(&with_log(), ORDER, &text, Valid, "");
     }
@@ -273,7 +273,7 @@ fn a_process_that_repeats_its_jobs_only_after_a_fault_has_a_right_pattern() {
     let observe = json!({"writes": "RPUSH (?P<job>.)"});
     let text = |jobs: &str| {
         let of_job = |(n, job): (u64, char)| write("n1", n * 100, &format!("job={job} kind=RPUSH"));
-        String::from_iter((1..).zip(jobs.chars()).map(of_job)) + "250..251 fault 1 pause n1; 260..261 heal 1 resume n1"
+        (1..).zip(jobs.chars()).map(of_job).collect::<String>() + "250..251 fault 1 pause n1; 260..261 heal 1 resume n1"
     };
     check(&observe, "exactly-once", &text("abccddee"), Invalid, "3 of 5 jobs");
     check(&observe, "exactly-once", &text("aabbccdd"), Unknown, "one request");

@@ -15,7 +15,7 @@ pub(super) fn planned() -> Header {
 /// Parses `fault`, `heal`, `unread`, or a write such as `n1 held` and `n1 ok fault=1 token=5`.
 fn event(kind: WriteFault, index: u64, line: &str) -> Event {
     let time = Nanos::secs(index + 1);
-    let words = Vec::from_iter(line.split(' '));
+    let words: Vec<_> = line.split(' ').collect();
     let step = FaultStep {
         fault: 1,
         kind: FaultKind::Connection,
@@ -64,11 +64,10 @@ fn event(kind: WriteFault, index: u64, line: &str) -> Event {
 
 #[track_caller]
 fn check(kind: WriteFault, text: &str, validity: Validity, words: &str) {
-    let events = Vec::from_iter(
-        (0..)
-            .zip(text.split("; "))
-            .map(|(index, line)| event(kind, index, line)),
-    );
+    let events: Vec<_> = (0..)
+        .zip(text.split("; "))
+        .map(|(index, line)| event(kind, index, line))
+        .collect();
     let found = judge(&planned(), &events)
         .into_iter()
         .find(|it| it.checker == kind.name())

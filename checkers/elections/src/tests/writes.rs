@@ -24,10 +24,16 @@ fn reads_may_be_stale_but_an_acknowledged_write_is_never_lost() {
 /// promised time is 1 s.
 fn isolated(others: &[&str], interval: usize, rest: &str) -> Validity {
     let times = (110..3000).step_by(interval);
-    let answers = String::from_iter(times.map(|time| format!("{time}..{} n1 leads 1/1;", time + 1)));
+    let answers: String = times
+        .map(|time| format!("{time}..{} n1 leads 1/1;", time + 1))
+        .collect();
     let mut events = history(&format!("90..100 fault 1 partition n1; {answers} {rest}"));
     let both_ways = |other: &&str| [(name("n1"), name(other)), (name(other), name("n1"))];
-    let links = Vec::from_iter(others.iter().flat_map(both_ways).map(|(src, dst)| Link { src, dst }));
+    let links: Vec<_> = others
+        .iter()
+        .flat_map(both_ways)
+        .map(|(src, dst)| Link { src, dst })
+        .collect();
     for event in &mut events {
         if let Body::Fault(step) = &mut event.body
             && step.kind == FaultKind::Partition

@@ -184,7 +184,7 @@ fn findings<'a>(lock: &'a ElectionLock<'a>, state: &'a State) -> Vec<Gap<'a>> {
             .filter(|other| other.reign == gap.reign && other.contains(gap.end.0));
         at_once.count() >= quorum(lock, gap.before.grant.server, state)
     };
-    let proven = Vec::from_iter(gaps.iter().filter(|gap| has_quorum(gap)).map(|gap| gap.end.0));
+    let proven: Vec<_> = gaps.iter().filter(|gap| has_quorum(gap)).map(|gap| gap.end.0).collect();
     gaps.retain(|gap| proven.contains(&gap.end.0));
     gaps
 }

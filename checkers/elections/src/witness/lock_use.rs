@@ -92,7 +92,11 @@ fn missing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fa
 }
 
 fn growing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fact> {
-    let times = Vec::from_iter(grant.events.iter().filter_map(|(at, event)| Some((*at, event.ttl?))));
+    let times: Vec<_> = grant
+        .events
+        .iter()
+        .filter_map(|(at, event)| Some((*at, event.ttl?)))
+        .collect();
     // A single longer renewal is no growth, so the first step does not count.
     let rises = times.chunk_by(|a, b| a.1 < b.1).filter(|rise| rise.len() > RISES);
     let mut ends = rises.map(|rise| (rise[1], rise[rise.len() - 1]));

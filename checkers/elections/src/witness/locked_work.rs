@@ -87,8 +87,9 @@ fn trespass<'a>(host: Name, line: &'a Line, locks: &'a [ElectionLock<'a>], state
             .holds
             .partition_point(|hold| hold.grant.from().time < line.earliest)];
         let foreign = (earlier.iter()).filter(|hold| hold.grant.confirmed > line.at && hold.holder != Some(host));
-        let mut proven =
-            Vec::from_iter(foreign.filter_map(|hold| Some((hold, confirmation(hold.grant, line, state)?))));
+        let mut proven: Vec<_> = foreign
+            .filter_map(|hold| Some((hold, confirmation(hold.grant, line, state)?)))
+            .collect();
         let (first, (confirmed, until)) = *proven.iter().find(|(hold, _)| has_led_in(hold, state))?;
         proven.retain(|(hold, _)| hold.holder == first.holder);
         let may_be_own = |hold: &Hold| {
@@ -138,11 +139,14 @@ impl Trespass<'_> {
         let line = self.lines[0];
         let server = grant.server;
         let loss = self.loss(grant);
-        let mut story = Vec::from_iter(loss.map(|(at, event)| match (event.change, event.sender) {
-            (LockChange::Expired, _) => format!("The lock of {host} expired (#{}).", at.index),
-            (_, Some(sender)) => format!("{sender} released the lock of {host} (#{}).", at.index),
-            (_, None) => format!("The lock of {host} ended (#{}).", at.index),
-        }));
+        let mut story: Vec<_> = loss
+            .map(|(at, event)| match (event.change, event.sender) {
+                (LockChange::Expired, _) => format!("The lock of {host} expired (#{}).", at.index),
+                (_, Some(sender)) => format!("{sender} released the lock of {host} (#{}).", at.index),
+                (_, None) => format!("The lock of {host} ended (#{}).", at.index),
+            })
+            .into_iter()
+            .collect();
         story.push(format!(
             "{server} showed {rival} as the holder (#{}).",
             grant.from().index
@@ -222,8 +226,8 @@ fn judge(state: &State) -> Verdict {
             }
         }
     }
-    let keys = BTreeSet::from_iter(locks.iter().take(3).map(|lock| format!("'{}'", lock.key)));
-    let keys = Vec::from_iter(keys).join(" or ");
+    let keys: BTreeSet<_> = locks.iter().take(3).map(|lock| format!("'{}'", lock.key)).collect();
+    let keys = keys.into_iter().collect::<Vec<_>>().join(" or ");
     let mut summary = match found.len() as u64 {
         0 => format!("no replica worked while another one held {keys}"),
         n => format!(

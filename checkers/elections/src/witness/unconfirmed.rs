@@ -70,7 +70,11 @@ fn judge(state: &State) -> Verdict {
     } else {
         Vec::new()
     };
-    let grants = Vec::from_iter(locks.iter().flat_map(|lock| &lock.holds).map(|hold| hold.grant));
+    let grants: Vec<_> = locks
+        .iter()
+        .flat_map(|lock| &lock.holds)
+        .map(|hold| hold.grant)
+        .collect();
     for fault in stops {
         // A replica of a server can take its place.
         let is_needed = |host| grants.iter().any(|grant| state.are_of_one_kind(host, grant.server));

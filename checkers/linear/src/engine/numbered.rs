@@ -25,7 +25,10 @@ impl<'a> Numbered<'a> {
     pub(super) fn new<M: Model>(model: &'a M, calls: &'a [Call<M::Op>]) -> (Numbered<'a>, Vec<Call<u32>>) {
         let mut ops = Vec::new();
         let mut properties = Vec::new();
-        let mut numbered = Vec::from_iter(calls.iter().map(|&Call { begin, end, .. }| Call { op: 0, begin, end }));
+        let mut numbered: Vec<_> = calls
+            .iter()
+            .map(|&Call { begin, end, .. }| Call { op: 0, begin, end })
+            .collect();
         for index in sorted_indexes(calls.len(), &|a, b| calls[a].op.cmp(&calls[b].op)) {
             let op = &calls[index].op;
             if ops.last() != Some(&op) {
@@ -49,7 +52,7 @@ impl<'a> Numbered<'a> {
 }
 
 fn sorted_indexes(count: usize, compare: &dyn Fn(usize, usize) -> std::cmp::Ordering) -> Vec<usize> {
-    let mut indexes = Vec::from_iter(0..count);
+    let mut indexes: Vec<_> = (0..count).collect();
     indexes.sort_unstable_by(|a, b| compare(*a, *b));
     indexes
 }

@@ -294,7 +294,7 @@ fn pair(value: Value) -> Option<(Value, Value)> {
 
 /// Returns the names of the clients, sorted by their numeric IDs.
 fn names_in_order(numbers: BTreeMap<Box<str>, i64>) -> Vec<Box<str>> {
-    let mut names = Vec::from_iter(numbers);
+    let mut names: Vec<_> = numbers.into_iter().collect();
     names.sort_unstable_by_key(|(_, number)| *number);
     names.into_iter().map(|(name, _)| name).collect()
 }

@@ -218,7 +218,7 @@ impl Encoder for KvEncoder {
             let (Get(string) | Put(string) | Append(string)) = call.op;
             &*self.strings.values()[string as usize]
         };
-        let puts = Vec::from_iter(calls.iter().filter(|call| matches!(call.op, Put(_))));
+        let puts: Vec<_> = calls.iter().filter(|call| matches!(call.op, Put(_))).collect();
         let mut gets = calls.iter().enumerate().filter(|(_, call)| matches!(call.op, Get(_)));
         puts.len() <= MAX_COMPARED_PUTS
             && gets.any(|(n, get)| {

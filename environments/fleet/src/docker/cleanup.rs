@@ -212,17 +212,21 @@ fn list_resources(engine: &Engine, label: &str) -> Result<Vec<Resource>> {
     };
     let containers = engine.request(async |docker| docker.list_containers(Some(containers)).await);
     let containers = containers.context("failed to list the containers of the docker engine")?;
-    let mut found = Vec::from_iter(containers.into_iter().filter_map(|listed| {
-        let name = listed.names.and_then(|names| names.into_iter().next());
-        let id = listed.id?;
-        let labels = listed.labels?;
-        let has_command = || (engine.inspect(&id)).is_ok_and(|found| !found.exec_ids.unwrap_or_default().is_empty());
-        let has_agent = || labels.get(ROLE).is_none_or(|role| role == SIDECAR && has_command());
-        Some(Resource {
-            running: listed.state == Some(ContainerSummaryStateEnum::RUNNING) && has_agent(),
-            ..resource(ResourceKind::Container, id.clone(), name, &labels)?
+    let mut found: Vec<_> = containers
+        .into_iter()
+        .filter_map(|listed| {
+            let name = listed.names.and_then(|names| names.into_iter().next());
+            let id = listed.id?;
+            let labels = listed.labels?;
+            let has_command =
+                || (engine.inspect(&id)).is_ok_and(|found| !found.exec_ids.unwrap_or_default().is_empty());
+            let has_agent = || labels.get(ROLE).is_none_or(|role| role == SIDECAR && has_command());
+            Some(Resource {
+                running: listed.state == Some(ContainerSummaryStateEnum::RUNNING) && has_agent(),
+                ..resource(ResourceKind::Container, id.clone(), name, &labels)?
+            })
         })
-    }));
+        .collect();
 
     let filters = label_filter(label);
     let networks = engine.request(async |docker| docker.list_networks(Some(ListNetworksOptions { filters })).await);

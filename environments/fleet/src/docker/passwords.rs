@@ -56,7 +56,7 @@ mod tests {
     fn a_password_is_in_the_arguments_in_a_script_or_in_a_variable() {
         let find = |command: &[&str], variable: &str| {
             super::of_server(
-                &Vec::from_iter(command.iter().map(|it| it.to_string())),
+                &command.iter().map(|it| it.to_string()).collect::<Vec<_>>(),
                 &[variable.into()],
             )
         };

@@ -39,14 +39,18 @@ impl Toolbox {
                 .filter_map(|name| Some((Path::new("/bin").join(name), find(name)?))),
         );
         let ldd = find("ldd").ok_or("ldd")?;
-        let programs = Vec::from_iter(files.values().map(PathBuf::as_path).chain([binary]));
-        let listed = splitbrain_host::linux::threads::map_concurrently(&Vec::from_iter(programs.chunks(16)), |some| {
-            // The exit status only tells whether one of the programs is static.
-            let output = Command::new(&ldd).args(*some).output();
-            output.map_or(Vec::new(), |output| libraries(&String::from_utf8_lossy(&output.stdout)))
-        });
+        let programs: Vec<_> = files.values().map(PathBuf::as_path).chain([binary]).collect();
+        let listed =
+            splitbrain_host::linux::threads::map_concurrently(&programs.chunks(16).collect::<Vec<_>>(), |some| {
+                // The exit status only tells whether one of the programs is static.
+                let output = Command::new(&ldd).args(*some).output();
+                output.map_or(Vec::new(), |output| libraries(&String::from_utf8_lossy(&output.stdout)))
+            });
         let libraries = listed.concat();
-        let extensions = Vec::from_iter(libraries.iter().flat_map(|library| iptables_extensions(library)));
+        let extensions: Vec<_> = libraries
+            .iter()
+            .flat_map(|library| iptables_extensions(library))
+            .collect();
         let data = DATA.map(PathBuf::from).into_iter().filter(|path| path.is_file());
         files.extend((libraries.into_iter().chain(extensions).chain(data)).map(|path| (path.clone(), path)));
         Ok(Toolbox(files))
@@ -55,7 +59,7 @@ impl Toolbox {
     /// Creates an image with these labels, and returns its id.
     pub fn import(&self, engine: &Engine, labels: &HashMap<String, String>) -> Result<String> {
         let tar = bollard::body_full(self.pack().context("failed to read the tools of this machine")?.into());
-        let marks = String::from_iter(labels.iter().map(|(key, value)| format!(" {key}={value}")));
+        let marks: String = labels.iter().map(|(key, value)| format!(" {key}={value}")).collect();
         let options = CreateImageOptions {
             from_src: Some("-".into()),
             changes: vec![format!("LABEL {IMAGE}=1{marks}")],

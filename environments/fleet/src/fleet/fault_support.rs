@@ -16,7 +16,11 @@ impl Fleet {
         let prepare = || (self.send_each(hosts().map(|host| (host, HostCommand::Prepare(kind).into())))).1;
         let mut problems = match kind {
             FaultKind::Partition => hosts().filter_map(|host| self.missing(host, "iptables")).collect(),
-            FaultKind::Packet => Vec::from_iter(links.iter().find_map(|link| self.shaping_end(*link).err())),
+            FaultKind::Packet => links
+                .iter()
+                .find_map(|link| self.shaping_end(*link).err())
+                .into_iter()
+                .collect::<Vec<_>>(),
             FaultKind::Clock => hosts().filter_map(|host| self.missing_clock_support(host)).collect(),
             FaultKind::Disk if self.config.use_fault_disks => {
                 hosts().filter_map(|host| self.missing(host, "fuse")).collect()

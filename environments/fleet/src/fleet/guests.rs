@@ -54,7 +54,7 @@ impl Fleet {
         let blocked = (links.into_iter()).filter(|(link, state)| state.blocked && [link.src, link.dst].contains(&name));
         self.send_all(others.map(|other| (*other, self.peers_command(*other))))
             .and_then(|_| self.restore_links(name))
-            .and_then(|()| self.verify_blocked(&Vec::from_iter(blocked.map(|(link, _)| link))))
+            .and_then(|()| self.verify_blocked(&blocked.map(|(link, _)| link).collect::<Vec<_>>()))
             .map(drop)
             .map_err(anyhow::Error::msg)
     }

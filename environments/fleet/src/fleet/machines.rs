@@ -73,7 +73,11 @@ impl Fleet {
         let mut known = Vec::new();
         spawn_named("addresses", move || {
             while let Some(fleet) = weak.upgrade().filter(|fleet| !fleet.ended.wait(Duration::ZERO)) {
-                let now = Vec::from_iter(fleet.all_hosts().iter().map(|host| (host.is_down(), host.addresses())));
+                let now: Vec<_> = fleet
+                    .all_hosts()
+                    .iter()
+                    .map(|host| (host.is_down(), host.addresses()))
+                    .collect();
                 // A lost host fails the run in another place.
                 if now != known && fleet.send_addresses().is_ok() {
                     known = now;

@@ -11,11 +11,10 @@ impl Fleet {
     /// Makes the names and the `aliases` of the hosts resolve for the processes. Must precede the first process.
     pub fn publish_names(&mut self, aliases: &[(String, Name)]) -> Result<()> {
         let hosts = self.all_hosts();
-        let mut lines = String::from_iter(
-            hosts
-                .iter()
-                .map(|host| format!("{} {}\n", host.ip, host.connection.host)),
-        );
+        let mut lines: String = hosts
+            .iter()
+            .map(|host| format!("{} {}\n", host.ip, host.connection.host))
+            .collect();
         for (alias, name) in aliases {
             let host = hosts.iter().find(|host| host.connection.host == *name);
             lines.extend(host.map(|host| format!("{} {alias}\n", host.ip)));

@@ -18,13 +18,16 @@ impl Fleet {
             // A lost connection shows in the wait for the answer.
             let _ = host.connection.send_data(PACE_STREAM, order.as_bytes());
         }
-        let answers = Vec::from_iter(hosts.iter().map(|host| {
-            let name = host.connection.host;
-            Ok((
-                name,
-                await_answer(&host.connection).map_err(|why| format!("{name}: {why}"))?,
-            ))
-        }));
+        let answers: Vec<_> = hosts
+            .iter()
+            .map(|host| {
+                let name = host.connection.host;
+                Ok((
+                    name,
+                    await_answer(&host.connection).map_err(|why| format!("{name}: {why}"))?,
+                ))
+            })
+            .collect();
         answers.into_iter().collect()
     }
 }

@@ -65,11 +65,10 @@ impl Fleet {
             hosts.iter().try_for_each(|host| self.await_loss(host))
         };
         cut().map_err(|error| format!("{error:#}"))?;
-        Ok(Vec::from_iter(
-            names
-                .iter()
-                .map(|name| Proof::new(name, "the machine no longer answers")),
-        ))
+        Ok(names
+            .iter()
+            .map(|name| Proof::new(name, "the machine no longer answers"))
+            .collect())
     }
 
     pub(super) fn verify_power_cut(&self, names: &[Name]) -> Result<Vec<Proof>, String> {

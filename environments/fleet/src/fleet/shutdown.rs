@@ -41,9 +41,9 @@ impl Fleet {
         failures.extend(self.heal_with_new_agents(&unreachable));
         for batch in hosts.chunks(RELEASE_BATCH) {
             batch.iter().for_each(|host| host.connection.close());
-            failures.extend(release_all(&Vec::from_iter(
-                batch.iter().map(|host| host.remote.clone()),
-            )));
+            failures.extend(release_all(
+                &batch.iter().map(|host| host.remote.clone()).collect::<Vec<_>>(),
+            ));
         }
         for failure in &failures {
             splitbrain_host::stderr_note!("splitbrain: {failure}");

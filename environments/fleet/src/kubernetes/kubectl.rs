@@ -120,5 +120,5 @@ fn explain(errors: &str) -> String {
             "check the API server with `kubectl cluster-info`",
         ),
     };
-    format!("{}; {remedy}", String::from_iter(line.chars().take(MAX_MESSAGE)))
+    format!("{}; {remedy}", line.chars().take(MAX_MESSAGE).collect::<String>())
 }

@@ -112,8 +112,13 @@ pub fn prepare_hosts(
         isolation: config.settings.isolation,
         guard: Mutex::new(Some(guard)),
     });
-    let names = Vec::from_iter(config.hosts.iter().map(|host| host.name));
-    let mut items = Vec::from_iter(settings.namespace.is_none().then(|| objects.namespace(&namespace)));
+    let names: Vec<_> = config.hosts.iter().map(|host| host.name).collect();
+    let mut items: Vec<_> = settings
+        .namespace
+        .is_none()
+        .then(|| objects.namespace(&namespace))
+        .into_iter()
+        .collect();
     items.extend(names.iter().map(|host| objects.job(*host)));
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
     cluster.kubectl.run(&["create", "--filename=-"], &list.to_string())?;
@@ -142,10 +147,16 @@ fn selector(run_id: &str) -> String {
 
 fn check_rights(kubectl: &Kubectl, needs_namespace: bool) -> Result<()> {
     let for_namespace = ["create namespaces", "delete namespaces"];
-    let rights = Vec::from_iter(RIGHTS.iter().chain(for_namespace.iter().filter(|_| needs_namespace)));
+    let rights: Vec<_> = RIGHTS
+        .iter()
+        .chain(for_namespace.iter().filter(|_| needs_namespace))
+        .collect();
     let answers = map_concurrently(&rights, |right| {
         kubectl.run(
-            &Vec::from_iter(["auth", "can-i"].into_iter().chain(right.split(' '))),
+            &["auth", "can-i"]
+                .into_iter()
+                .chain(right.split(' '))
+                .collect::<Vec<_>>(),
             "",
         )
     });

@@ -76,7 +76,7 @@ impl ManifestBuilder<'_> {
             "dnsPolicy": "None", "dnsConfig": {"nameservers": ["127.0.0.1"]},
             // The pause container is then pid 1, and reaps orphans.
             "shareProcessNamespace": true,
-            "nodeSelector": Map::from_iter(pairs.map(|(key, value)| (key.into(), value.into()))),
+            "nodeSelector": pairs.map(|(key, value)| (key.into(), value.into())).collect::<Map<_, _>>(),
             "affinity": {"podAntiAffinity": {
                 "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": same_node}],
             }},

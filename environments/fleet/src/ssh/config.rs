@@ -26,13 +26,17 @@ impl Options {
         let pairs = text
             .lines()
             .filter_map(|line| line.trim().split_once(char::is_whitespace));
-        Options(Vec::from_iter(pairs.map(|(keyword, value)| {
-            let unquoted = value.trim().strip_prefix('"').and_then(|value| value.strip_suffix('"'));
-            (
-                keyword.to_ascii_lowercase(),
-                unquoted.unwrap_or(value.trim()).to_string(),
-            )
-        })))
+        Options(
+            pairs
+                .map(|(keyword, value)| {
+                    let unquoted = value.trim().strip_prefix('"').and_then(|value| value.strip_suffix('"'));
+                    (
+                        keyword.to_ascii_lowercase(),
+                        unquoted.unwrap_or(value.trim()).to_string(),
+                    )
+                })
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Returns `None` if there is no `ssh`, or if it cannot run for this user. `arguments` are for `ssh`.

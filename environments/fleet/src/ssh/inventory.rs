@@ -121,7 +121,10 @@ fn host(name: &str, variables: &Value, defaults: &Value) -> Result<InventoryHost
         );
         Ok(Some(text))
     };
-    let mut arguments = Vec::from_iter(get("private_key_file")?.map(|file| format!("-oIdentityFile=\"{file}\"")));
+    let mut arguments: Vec<_> = get("private_key_file")?
+        .map(|file| format!("-oIdentityFile=\"{file}\""))
+        .into_iter()
+        .collect();
     for text in [get("args")?, get("common_args")?, get("extra_args")?].iter().flatten() {
         arguments.extend(shlex::split(text).with_context(|| format!("the SSH arguments of {name} lack a quote"))?);
     }

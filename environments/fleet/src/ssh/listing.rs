@@ -66,11 +66,10 @@ pub(super) fn machines(settings: &Ssh) -> Result<Vec<ListedMachine>> {
         inventory.iter().try_for_each(&mut add)?;
     }
     for entry in entries {
-        let named = Vec::from_iter(
-            inventory
-                .iter()
-                .filter(|host| is_named(entry, &host.name, &host.groups)),
-        );
+        let named: Vec<_> = inventory
+            .iter()
+            .filter(|host| is_named(entry, &host.name, &host.groups))
+            .collect();
         if named.is_empty() {
             add(&InventoryHost {
                 name: entry.clone(),

@@ -68,7 +68,10 @@ impl Machines {
             Err(_) => {
                 let states = parse_status(&run_vagrant(dir, &["status", "--machine-readable"])?);
                 let running = states.iter().filter(|(_, state)| state == RUNNING);
-                let arguments = Vec::from_iter(["ssh-config"].into_iter().chain(running.map(|(name, _)| &**name)));
+                let arguments: Vec<_> = ["ssh-config"]
+                    .into_iter()
+                    .chain(running.map(|(name, _)| &**name))
+                    .collect();
                 let text = (arguments.len() > 1)
                     .then(|| run_vagrant(dir, &arguments))
                     .transpose()?;
@@ -145,7 +148,7 @@ fn parse_ssh_config(config: &str) -> Result<Route> {
     } else {
         UnknownKey::Accept
     };
-    let identities = Vec::from_iter(options.all("identityfile").map(PathBuf::from));
+    let identities: Vec<_> = options.all("identityfile").map(PathBuf::from).into_iter().collect();
     let identities_only = get("identitiesonly").is_some_and(|value| value.eq_ignore_ascii_case("yes"));
     let fallback = if identities_only && !identities.is_empty() {
         FallbackKeys::None

@@ -212,7 +212,10 @@ pub(super) fn leftovers(state: &StateDir) -> Result<Vec<String>, String> {
     let entries = ledger::read(&state.ledger_path())?;
     let processes = ours(state, &entries).map_err(|e| format!("failed to list the processes: {e}"))?;
     let mounts = mounts_below(state.dir()).map_err(|e| format!("failed to list the mounts: {e}"))?;
-    let mut left = Vec::from_iter(processes.iter().map(|stat| format!("process {}", words(stat.pid))));
+    let mut left: Vec<_> = processes
+        .iter()
+        .map(|stat| format!("process {}", words(stat.pid)))
+        .collect();
     left.extend(mounts.iter().map(|at| format!("a mount on {}", at.display())));
     left.extend(NetworkFaults::list_leftovers().map_err(|why| format!("failed to list the network rules: {why}"))?);
     if skewed(&entries).is_some() {

@@ -17,7 +17,12 @@ pub(super) fn publish(state: &StateDir, table: &mut ProcessTable, may_write: boo
         return Ok(());
     };
     // The first line of a name counts, and Debian gives the machine's own name a loopback address.
-    let text = String::from_iter(names.lines().map(|line| format!("{line}{MARK}\n"))) + &original()?;
+    let text = names
+        .lines()
+        .map(|line| format!("{line}{MARK}\n"))
+        .into_iter()
+        .collect::<String>()
+        + &original()?;
     let copy = state.hosts_dir().join(format!("{NAMES_FILE}.all"));
     fs::write(&copy, &text)?;
     if table.replace_hosts_file(&copy).is_err() && may_write && is_of_a_container() {
@@ -28,10 +33,10 @@ pub(super) fn publish(state: &StateDir, table: &mut ProcessTable, may_write: boo
 
 fn original() -> io::Result<String> {
     let text = fs::read_to_string(HOSTS)?;
-    Ok(String::from_iter(
-        text.split_inclusive('\n')
-            .filter(|line| !line.trim_end().ends_with(MARK)),
-    ))
+    Ok(text
+        .split_inclusive('\n')
+        .filter(|line| !line.trim_end().ends_with(MARK))
+        .collect())
 }
 
 fn is_of_a_container() -> bool {

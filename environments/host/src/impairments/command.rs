@@ -112,7 +112,11 @@ fn tail(output: &File) -> String {
     let count = output
         .read_at(&mut bytes, length.saturating_sub(SHOWN_BYTES))
         .unwrap_or(0);
-    match Vec::from_iter(String::from_utf8_lossy(&bytes[..count]).split_whitespace()).join(" ") {
+    match String::from_utf8_lossy(&bytes[..count])
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+    {
         text if text.is_empty() => text,
         text => format!(": {text}"),
     }

@@ -149,7 +149,7 @@ impl ImpairedHost {
         owners.extend(peers.iter().map(|(name, ip)| (*ip, *name)));
         let ends = |link: &dyn Fn(Name) -> Link| {
             let cut = owners.iter().filter(|(_, peer)| links.contains(&link(**peer)));
-            Vec::from_iter(cut.map(|(ip, _)| *ip))
+            cut.map(|(ip, _)| *ip).collect::<Vec<_>>()
         };
         let to = ends(&|dst| Link { src: host, dst });
         let from = ends(&|src| Link { src, dst: host });
@@ -161,10 +161,14 @@ impl ImpairedHost {
         if std::mem::replace(&mut self.further_addresses, owners) == self.further_addresses {
             return Ok(());
         }
-        let rejections = Vec::from_iter(self.active.iter().filter_map(|(fault, active)| match active {
-            Active::Rejection(rejection) => Some((*fault, rejection.clone())),
-            _ => None,
-        }));
+        let rejections: Vec<_> = self
+            .active
+            .iter()
+            .filter_map(|(fault, active)| match active {
+                Active::Rejection(rejection) => Some((*fault, rejection.clone())),
+                _ => None,
+            })
+            .collect();
         for (fault, rejection) in rejections {
             self.with_flows(|flows| flows.heal(fault))?;
             self.reject(fault, &rejection)?;

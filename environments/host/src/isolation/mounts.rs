@@ -150,7 +150,7 @@ fn add_with_dependencies(path: &Path, paths: &mut BTreeSet<PathBuf>) {
     if !paths.insert(path.clone()) {
         return;
     }
-    let mut more = Vec::from_iter(path.read_link().map(|target| parent.join(target)));
+    let mut more: Vec<_> = path.read_link().map(|target| parent.join(target)).into_iter().collect();
     if is_program_folder(&path) && path.is_dir() {
         let kinds = INSTALLATIONS.iter().filter(|(marker, _)| parent.join(marker).exists());
         more.extend(kinds.flat_map(|(_, parts)| *parts).map(|part| parent.join(part)));

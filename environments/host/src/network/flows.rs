@@ -110,11 +110,10 @@ impl FlowFaults {
         let address = listener.local_addr()?;
         let _stream = TcpStream::connect(listener.local_addr()?)?;
         let close = || {
-            let own = Vec::from_iter(
-                sockets::established()?
-                    .into_iter()
-                    .filter(|socket| socket.remote == address),
-            );
+            let own: Vec<_> = sockets::established()?
+                .into_iter()
+                .filter(|socket| socket.remote == address)
+                .collect();
             own.first().ok_or(io::ErrorKind::Unsupported)?.destroy()?;
             ensure_closed(&own)
         };
@@ -152,7 +151,7 @@ impl FlowFaults {
                 (_, None) => vec![incoming.discard(), outgoing.discard()],
             }
         };
-        let rules = Vec::from_iter(selected.iter().flat_map(rules_of));
+        let rules: Vec<_> = selected.iter().flat_map(rules_of).collect();
         if mode == ConnectionMode::Reset && !bypass {
             selected.iter().try_for_each(TcpSocket::destroy)?;
         }
@@ -198,13 +197,17 @@ impl FlowFaults {
         let proxy = Proxy::start(wanted.clone())?;
         let mut peers = self.owners(&candidates);
         peers.retain(|ip, name| ip.is_ipv4() && peer.is_none_or(|peer| peer == *name));
-        let rules = Vec::from_iter(peers.keys().map(|ip| {
-            let rule = Rule::new(Direction::Opening).peer(*ip).protocol(true, TCP);
-            let rule = port
-                .into_iter()
-                .fold(rule, |rule, port| rule.destination_port(true, port));
-            rule.redirect(proxy.port, OWN_MARK)
-        }));
+        let rules: Vec<_> = peers
+            .keys()
+            .map(|ip| {
+                let rule = Rule::new(Direction::Opening).peer(*ip).protocol(true, TCP);
+                let rule = port
+                    .into_iter()
+                    .fold(rule, |rule, port| rule.destination_port(true, port));
+                rule.redirect(proxy.port, OWN_MARK)
+            })
+            .into_iter()
+            .collect();
         let active = Active {
             redirection: Some(Redirection {
                 proxy,
@@ -231,7 +234,7 @@ impl FlowFaults {
         tap: TapHandle,
         bypass: bool,
     ) -> io::Result<String> {
-        let peers = Vec::from_iter(peers.values().chain(self.further_addresses.keys()).copied());
+        let peers: Vec<_> = peers.values().chain(self.further_addresses.keys()).copied().collect();
         let what = if matches!(interception.selector, RequestSelector::Step(_)) {
             "request"
         } else {
@@ -274,7 +277,7 @@ impl FlowFaults {
             WhichConnection::Newest => matching.last(),
             WhichConnection::Random => matching.choose(&mut candidates.rng),
         };
-        Ok(Vec::from_iter(one.cloned()))
+        Ok(one.cloned().into_iter().collect())
     }
 
     /// Rejects the packets to the addresses `to`, and drops the packets from the addresses `from`. The probes of other
@@ -297,7 +300,11 @@ impl FlowFaults {
             &rules,
             Active {
                 // This host may have no route to a further address.
-                refusing: Vec::from_iter(to.iter().copied().filter(|ip| !self.further_addresses.contains_key(ip))),
+                refusing: to
+                    .iter()
+                    .copied()
+                    .filter(|ip| !self.further_addresses.contains_key(ip))
+                    .collect(),
                 ..Active::default()
             },
             bypass,
@@ -491,7 +498,12 @@ fn describe(selected: &[TcpSocket], mode: ConnectionMode, owners: &BTreeMap<IpAd
             socket.remote.port()
         ))
     };
-    let named = Vec::from_iter(selected.iter().take(NAMED_CONNECTIONS).filter_map(name)).join(", ");
+    let named = selected
+        .iter()
+        .take(NAMED_CONNECTIONS)
+        .filter_map(name)
+        .collect::<Vec<_>>()
+        .join(", ");
     match selected.len() {
         0 => Proof::NO_CONNECTION.to_string(),
         1..=NAMED_CONNECTIONS => format!("{}: {named}", mode.name()),

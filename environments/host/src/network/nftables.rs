@@ -348,9 +348,12 @@ impl Table {
 
     /// Adds the rules of a fault.
     pub fn add(&self, fault: u32, rules: &[Rule]) -> io::Result<()> {
-        self.commit(&Vec::from_iter(
-            rules.iter().map(|rule| rule_creation(TABLE, rule, &comment(fault))),
-        ))
+        self.commit(
+            &rules
+                .iter()
+                .map(|rule| rule_creation(TABLE, rule, &comment(fault)))
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Removes the rules of a fault.
@@ -362,7 +365,7 @@ impl Table {
                 &[(1, TABLE), (2, &rule.chain), (3, &rule.handle)],
             )
         };
-        self.commit(&Vec::from_iter(self.list(fault)?.iter().map(deletion)))
+        self.commit(&self.list(fault)?.iter().map(deletion).collect::<Vec<_>>())
     }
 
     /// Returns the number of packets that each rule of a fault has matched.

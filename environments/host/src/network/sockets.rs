@@ -72,7 +72,7 @@ fn connections(states: u32) -> io::Result<Vec<TcpSocket>> {
         all.extend(messages.iter().filter_map(|message| parse(message)));
     }
     let listening = all.extract_if(.., |(state, _)| *state == LISTENING);
-    let listening = BTreeSet::from_iter(listening.map(|(_, socket)| socket.local_port));
+    let listening: BTreeSet<_> = listening.map(|(_, socket)| socket.local_port).collect();
     let with_role = |(_, socket): (u8, TcpSocket)| TcpSocket {
         is_accepted: listening.contains(&socket.local_port),
         ..socket

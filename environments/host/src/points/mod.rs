@@ -94,7 +94,9 @@ impl Points {
     pub fn watch(&self, env: &[(String, String)], dir: &Path, log: &OwnedFd) -> io::Result<Option<Installer>> {
         let calls_in = |variable: &str| {
             let lists = env.iter().filter(|(name, _)| name == variable);
-            Vec::from_iter(lists.flat_map(|(_, list)| list.split(',').filter_map(|name| name.parse::<Call>().ok())))
+            lists
+                .flat_map(|(_, list)| list.split(',').filter_map(|name| name.parse::<Call>().ok()))
+                .collect::<Vec<_>>()
         };
         let recorded = calls_in(RECORDED_CALLS_VARIABLE);
         let calls = [calls_in(CALLS_VARIABLE), recorded.clone()].concat();

@@ -9,7 +9,7 @@ pub fn processes(group: &Path) -> Vec<Process> {
     let stats = pids
         .lines()
         .filter_map(|pid| ProcStat::from_pid(pid.parse().ok()?).ok());
-    let mut found = Vec::from_iter(stats.map(|stat| stat.process_identity()));
+    let mut found: Vec<_> = stats.map(|stat| stat.process_identity()).collect();
     for entry in fs::read_dir(group).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             found.extend(processes(&entry.path()));

@@ -72,7 +72,7 @@ fn program_of_container(all: &[ProcStat]) -> Option<ProcStat> {
 
 /// Returns the program of the other container with its descendants. As pid 1, it has adopted the orphans.
 fn of_other_container(all: &[ProcStat]) -> Vec<ProcStat> {
-    let mut found = Vec::from_iter(program_of_container(all));
+    let mut found: Vec<_> = program_of_container(all).into_iter().collect();
     let roots = found.iter().map(|stat| stat.pid).collect();
     found.extend(tree::descendants(all, &roots, &BTreeSet::new()));
     found

@@ -111,7 +111,12 @@ fn threads_of_container(container: &str) -> Vec<i32> {
     own.retain(|stat| !container.is_empty() && cgroup(stat).contains(container));
     own.sort_by_key(|stat| (stat.start_time, stat.pid));
     // The runtime starts processes from outside the namespace. The oldest one is the program.
-    let mut probes = BTreeSet::from_iter(own.iter().filter(|stat| stat.parent == 0).skip(1).map(|stat| stat.pid));
+    let mut probes: BTreeSet<_> = own
+        .iter()
+        .filter(|stat| stat.parent == 0)
+        .skip(1)
+        .map(|stat| stat.pid)
+        .collect();
     probes.extend(
         tree::descendants(&own, &probes, &BTreeSet::new())
             .iter()
@@ -212,7 +217,7 @@ fn seize(find: impl Fn() -> Vec<i32>, how: Seize) -> Result<Vec<i32>, String> {
     let options = if how == Seize::Kill { libc::PTRACE_O_EXITKILL } else { 0 };
     loop {
         let had_stopped = !seized.iter().any(|thread| is_moving(*thread));
-        let new = Vec::from_iter(find().into_iter().filter(|thread| !seized.contains(thread)));
+        let new: Vec<_> = find().into_iter().filter(|thread| !seized.contains(thread)).collect();
         for thread in &new {
             match ptrace(libc::PTRACE_SEIZE, *thread, options) {
                 Err(error) if state(*thread).is_some() => {

@@ -195,7 +195,7 @@ fn each_kind_of_wait_follows_a_new_speed() {
         std::thread::sleep(Duration::from_millis(20));
     }
     assert_eq!(pacer.obey(PaceOrder::Change(SPEED)).unwrap().obstacle, None);
-    let mut ended = Vec::from_iter(std::iter::from_fn(|| lines.recv_timeout(PATIENCE).ok()));
+    let mut ended: Vec<_> = std::iter::from_fn(|| lines.recv_timeout(PATIENCE).ok()).collect();
     let mut expected = WAITS.map(|(name, _)| format!("{name}: ok"));
     ended.sort();
     expected.sort();
@@ -236,11 +236,10 @@ fn files_have_the_time_of_the_run() {
         let (mut child, lines) = start(Some(&pacer), Command::new("sh").args(["-ec", script]).current_dir(&dir));
         assert!(child.wait().unwrap().success());
         let now = UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
-        Vec::from_iter(
-            lines
-                .iter()
-                .map(|time| (time.parse::<i64>().unwrap() - now + day / 2) / day),
-        )
+        lines
+            .iter()
+            .map(|time| (time.parse::<i64>().unwrap() - now + day / 2) / day)
+            .collect::<Vec<_>>()
     };
     run(0, "touch old; sleep 0.1");
     run(2, "mkdir stamped; touch -d @$(date +%s) set; sleep 0.1");

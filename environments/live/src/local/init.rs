@@ -236,7 +236,7 @@ impl Init {
 
     fn pace(&mut self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
         // The servers are first, so that a skip does not shorten a lease that a candidate renews after its own skip.
-        let hosts = Vec::from_iter(self.cluster()?.hosts.keys().rev().copied());
+        let hosts: Vec<_> = self.cluster()?.hosts.keys().rev().copied().collect();
         let report = |host| {
             Ok((
                 host,

@@ -15,7 +15,7 @@ pub(super) const RESOLVER_SETTINGS: &str = "nameserver 127.0.0.1\n";
 
 /// Starts one thread for each host. The threads end with the sandbox.
 pub(super) fn start(hosts: &BTreeMap<Name, Host>, aliases: &[(String, Name)]) -> io::Result<()> {
-    let mut addresses = BTreeMap::from_iter(hosts.iter().map(|(name, host)| (name.to_string(), host.ip)));
+    let mut addresses: BTreeMap<_, _> = hosts.iter().map(|(name, host)| (name.to_string(), host.ip)).collect();
     addresses.extend(
         aliases
             .iter()

@@ -249,7 +249,7 @@ impl HostBackend for LocalCluster {
     }
 
     fn check_fault_support(&self, kind: FaultKind) -> Vec<String> {
-        Vec::from_iter(match kind {
+        (match kind {
             FaultKind::Clock if self.clock == ClockFaultScope::Host => Some(SHARED_CLOCK.to_string()),
             FaultKind::Clock => self.sandbox.run_command(&SandboxCommand::CheckClockSupport, &[]).err(),
             FaultKind::Disk if self.layered_disks => disk::unavailable_reason(),
@@ -257,6 +257,8 @@ impl HostBackend for LocalCluster {
             FaultKind::Connection | FaultKind::Cpu | FaultKind::Point => self.prepare(kind).err(),
             _ => None,
         })
+        .into_iter()
+        .collect()
     }
 
     fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {
@@ -371,7 +373,10 @@ impl HostBackend for LocalCluster {
 /// Writes copies of `/etc/hosts` and `/etc/resolv.conf`, and adds the hosts of the run to the first one. Returns the
 /// mounts that replace the original files. A file that the machine lacks has no mount.
 fn host_names(run_dir: &Path, places: &BTreeMap<Name, HostLocation>) -> Result<Vec<Mount>> {
-    let own = String::from_iter(places.iter().map(|(name, place)| format!("{} {name}\n", place.ip)));
+    let own: String = places
+        .iter()
+        .map(|(name, place)| format!("{} {name}\n", place.ip))
+        .collect();
     let mut mounts = Vec::new();
     for (path, copy, own) in [
         ("/etc/hosts", NAMES_FILE, own),

@@ -56,7 +56,7 @@ fn without_spaces_in_lists(words: impl Iterator<Item = OsString>, list_flags: &B
         while let Some(next) = words.next_if(|next| list.ends_with(',') && !next.to_string_lossy().starts_with('-')) {
             list += &next.to_string_lossy();
         }
-        let trim = |text: &str, separator| Vec::from_iter(text.split(separator).map(str::trim)).join(separator);
+        let trim = |text: &str, separator| text.split(separator).map(str::trim).collect::<Vec<_>>().join(separator);
         result.push(trim(&trim(&list, ","), ";").into());
     }
     result

@@ -61,9 +61,20 @@ impl Answers {
             bug: it.bug().map(|(what, arguments)| (what.into(), arguments.into())),
             verdict: it.verdict().cloned(),
         };
-        let all = Vec::from_iter(discovery.answers().iter().map(|(pick, it)| answer(Some(*pick), it)));
+        let all: Vec<_> = discovery
+            .answers()
+            .iter()
+            .map(|(pick, it)| answer(Some(*pick), it))
+            .collect();
         let mut proposed = answer(None, discovery);
-        let keys = |it: &Answer| Vec::from_iter(it.signal.lines().filter(|line| !line.starts_with('#'))).concat();
+        let keys = |it: &Answer| {
+            it.signal
+                .lines()
+                .filter(|line| !line.starts_with('#'))
+                .into_iter()
+                .collect::<Vec<_>>()
+                .concat()
+        };
         proposed.pick = all.iter().find(|it| keys(it) == keys(&proposed)).and_then(|it| it.pick);
         let question = discovery.question().clone();
         Answers {

@@ -35,7 +35,11 @@ fn describe(value: &Value) -> String {
 }
 
 fn timeline(lanes: &Lanes) -> String {
-    Vec::from_iter(lanes.iter().map(|(host, lane)| format!("{host} {}", one_line(lane)))).join("  ")
+    lanes
+        .iter()
+        .map(|(host, lane)| format!("{host} {}", one_line(lane)))
+        .collect::<Vec<_>>()
+        .join("  ")
 }
 
 /// Returns the numbered list. The dialogue asks for the values later.
@@ -66,7 +70,9 @@ pub(super) fn list(question: &Question, with_values: bool) -> String {
 fn select(prompt: &str, items: impl Iterator<Item = String>, proposed: usize) -> io::Result<Option<usize>> {
     let terminal = Term::stderr();
     let width = terminal_width().max(20) - 4;
-    let items = Vec::from_iter(items.map(|item| truncate_str(&item, width, "...").into_owned()));
+    let items: Vec<_> = items
+        .map(|item| truncate_str(&item, width, "...").into_owned())
+        .collect();
     terminal.write_line(&format!("{prompt} (arrows, Enter)"))?;
     let selected = Select::new().items(&items).default(proposed).interact_on_opt(&terminal);
     terminal.show_cursor()?;

@@ -36,7 +36,7 @@ pub fn format_entry(entry: &Entry) -> String {
     ];
     let signatures = entry.signatures.iter().map(|it| ("anomaly", Some(signature(it))));
     let line = |(name, text): (&str, Option<String>)| Some(format!("{name}: {}\n", text?.replace('\n', " ")));
-    let lines = String::from_iter(fields.into_iter().chain(signatures).filter_map(line));
+    let lines: String = fields.into_iter().chain(signatures).filter_map(line).collect();
     let text = format!("{} ({}): {}\n\n{lines}", entry.name, kind(entry), entry.title);
     wrap(&text, terminal_width()) + "\n"
 }
@@ -47,7 +47,12 @@ fn signature(signature: &Signature) -> String {
         Severity::Hazard if signature.brief => "hazard, also if it is brief",
         Severity::Hazard => "hazard",
     };
-    let faults = Vec::from_iter(signature.faults.iter().map(|kind| kind.name())).join(" or ");
+    let faults = signature
+        .faults
+        .iter()
+        .map(|kind| kind.name())
+        .collect::<Vec<_>>()
+        .join(" or ");
     let parts = [
         Some(format!("{} {severity}", signature.checker)),
         signature.lasting.map(|time| format!("for at least {time}")),
@@ -55,7 +60,7 @@ fn signature(signature: &Signature) -> String {
         signature.text.as_ref().map(|it| format!("with the text '{}'", it.0)),
         signature.log.as_ref().map(|it| format!("with the log line '{}'", it.0)),
     ];
-    Vec::from_iter(parts.into_iter().flatten()).join(", ")
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 fn result_name(result: EntryResult) -> &'static str {
@@ -79,18 +84,22 @@ fn counts(runs: &VersionRuns) -> String {
         .iter()
         .filter(|it| it.0 > 0)
         .map(|(n, what)| format!("; {what}: {n}"));
-    format!("{} of {}{}", runs.rate.hits, runs.rate.runs, String::from_iter(others))
+    format!("{} of {}{}", runs.rate.hits, runs.rate.runs, others.collect::<String>())
 }
 
 pub fn summarize_reproduction(result: &Reproduction) -> String {
-    let parts = Vec::from_iter(versions(result).map(|it| format!("{}: {}", it.version, counts(it))));
+    let parts: Vec<_> = versions(result)
+        .map(|it| format!("{}: {}", it.version, counts(it)))
+        .collect();
     format!("{} ({})", result_name(result.result), parts.join(", "))
 }
 
 /// Returns lines with a stored run and a failure. A table would break the path.
 fn notes(subject: &str, run: Option<&PathBuf>, failure: Option<&String>) -> String {
     let run = run.map(|run| format!("{subject}: {}\n", run.display()));
-    String::from_iter(run.into_iter().chain(failure.map(|why| format!("{subject}: {why}\n"))))
+    run.into_iter()
+        .chain(failure.map(|why| format!("{subject}: {why}\n")))
+        .collect()
 }
 
 pub fn format_reproductions(entries: &[&Entry], results: &[Reproduction]) -> String {
@@ -142,5 +151,5 @@ pub fn format_searches(searches: &[BlindSearch]) -> String {
         .iter()
         .map(|it| notes(&it.entry, it.run.as_ref(), it.failure.as_ref()));
     let table = format_terminal_table(&head, searches.iter().map(row));
-    format!("\n{table}{}", String::from_iter(lines))
+    format!("\n{table}{}", lines.collect::<String>())
 }

@@ -87,7 +87,10 @@ impl Requirements {
         for need in systems.iter().flat_map(|system| programs(system.as_ref())) {
             needs.extend(Some(need).filter(|need| !needs.contains(need)));
         }
-        let declared = Vec::from_iter(systems.iter().flat_map(|system| system.manifest().required_programs));
+        let declared: Vec<_> = systems
+            .iter()
+            .flat_map(|system| system.manifest().required_programs)
+            .collect();
         let package = |need: &ProgramRequirement| {
             let program = declared.iter().find(|program| program.install_hint() == need.remedy)?;
             let (InstallSource::Debian(name) | InstallSource::Fetched { name, .. }) = program.package;
@@ -180,7 +183,7 @@ fn compact(rows: Vec<Vec<String>>) -> String {
         cells.map(|(text, width)| wrap(text, width)).collect()
     };
     let rows = std::iter::once(head.to_vec()).chain(rows).map(fit);
-    format!("{}\n", Builder::from_iter(rows).build().with(Style::sharp()))
+    format!("{}\n", rows.collect::<Builder>().build().with(Style::sharp()))
 }
 
 /// Returns the promises of `system` with its default settings.

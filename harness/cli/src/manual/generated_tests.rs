@@ -71,15 +71,19 @@ fn escape(text: &str) -> String {
 /// Formats a table. Returns an empty string if there are no rows.
 fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let cell = |text: &String| format!("| {} ", escape(text).replace('|', "\\|"));
-    let line = |row: Vec<String>| String::from_iter(row.iter().map(cell)) + "|\n";
-    match String::from_iter(rows.into_iter().map(line)) {
+    let line = |row: Vec<String>| row.iter().map(cell).collect::<String>() + "|\n";
+    match rows.into_iter().map(line).collect::<String>() {
         body if body.is_empty() => body,
         body => format!("| {} |\n{}|\n{body}\n", head.join(" | "), "|---".repeat(head.len())),
     }
 }
 
 fn code_list<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
-    Vec::from_iter(names.into_iter().map(|name| format!("`{}`", name.as_ref()))).join(", ")
+    names
+        .into_iter()
+        .map(|name| format!("`{}`", name.as_ref()))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn listed(noun: &str, topic: ListTopic) -> String {
@@ -124,8 +128,8 @@ fn overview_of_systems() -> String {
 fn details_of_systems() -> String {
     let systems = all_systems();
     let links = systems.iter().map(|s| format!("[`{0}`](#{0})", s.manifest().name));
-    let sections = String::from_iter(systems.iter().map(|system| details(system.as_ref())));
-    format!("{}\n\n{sections}", Vec::from_iter(links).join(",\n"))
+    let sections: String = systems.iter().map(|system| details(system.as_ref())).collect();
+    format!("{}\n\n{sections}", links.collect::<Vec<_>>().join(",\n"))
 }
 
 fn details(system: &dyn System) -> String {
@@ -179,7 +183,7 @@ fn track_record() -> String {
             &["number", "bug", "affected", "clean version"],
             of_kind(EntryKind::Bug).map(bug)
         ),
-        String::from_iter(of_kind(EntryKind::Bug).map(bug_section)),
+        of_kind(EntryKind::Bug).map(bug_section).collect::<String>(),
         table(
             &["entry", "version", "fault", "result"],
             of_kind(EntryKind::Limit).map(limit)
@@ -258,12 +262,20 @@ fn argument_row(arg: &Arg) -> Vec<String> {
     let help = arg.get_long_help().or(arg.get_help());
     let mut meaning = help.map(ToString::to_string).unwrap_or_default();
     if arg.get_action().takes_values() {
-        let defaults = Vec::from_iter(arg.get_default_values().iter().map(|value| value.to_string_lossy()));
+        let defaults: Vec<_> = arg
+            .get_default_values()
+            .iter()
+            .map(|value| value.to_string_lossy())
+            .collect();
         if !defaults.is_empty() && !arg.is_hide_default_value_set() {
             meaning += &format!(" [default: {}]", defaults.join(","));
         }
         let values = arg.get_possible_values();
-        let values = Vec::from_iter(values.iter().filter(|v| !v.is_hide_set()).map(|v| v.get_name()));
+        let values: Vec<_> = values
+            .iter()
+            .filter(|v| !v.is_hide_set())
+            .map(|v| v.get_name())
+            .collect();
         if !values.is_empty() && !arg.is_hide_possible_values_set() {
             meaning += &format!(" [possible values: {}]", values.join(", "));
         }

@@ -137,7 +137,7 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
                 )
             });
             let shrinking = shrinking.map(|time| format!("shrinking then takes at most {}", seconds(time)));
-            let parts = Vec::from_iter(runs.into_iter().chain(shrinking));
+            let parts: Vec<_> = runs.into_iter().chain(shrinking).collect();
             if !parts.is_empty() {
                 line.print_permanent_line(&parts.join("; "));
             }
@@ -158,7 +158,7 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
             ..
         } => {
             let colon = if scenario.is_empty() { "" } else { ": " };
-            let causes = String::from_iter(causes.iter().map(|cause| format!("; {cause}")));
+            let causes: String = causes.iter().map(|cause| format!("; {cause}")).collect();
             let text = format!(
                 "{scenario}{colon}unconfirmed {}: {}{causes}",
                 finding.kind, finding.title

@@ -65,7 +65,9 @@ impl<'a> Request<'a> {
     pub fn comparison(&self, result: &ScoredSearch) -> String {
         let both = self.earlier.iter().zip(&result.scorecard);
         let changes = both.map(|((earlier, _), card)| scorecard::format_comparison(earlier, card));
-        String::from_iter(changes.map(|text| format!("\nsince the last scorecard:\n{text}")))
+        changes
+            .map(|text| format!("\nsince the last scorecard:\n{text}"))
+            .collect()
     }
 
     /// Prints the JSON, and writes the summary.

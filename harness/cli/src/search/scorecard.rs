@@ -38,7 +38,7 @@ pub fn run_command(words: impl Iterator<Item = String>) -> String {
         let takes_next_word = flag.get_action().takes_values() && !flag.is_require_equals_set();
         Some((flag.get_long().filter(|name| *name != "scenarios")?, takes_next_word))
     });
-    let dropped = BTreeMap::from_iter(own.chain(REPLACED));
+    let dropped: BTreeMap<_, _> = own.chain(REPLACED).collect();
     let mut words = words.peekable();
     let mut kept = vec!["splitbrain run".to_string()];
     let mut has_command = false;
@@ -105,7 +105,11 @@ pub fn progress_line(row: &Row) -> String {
     let details = match row.seen() {
         RowResult::Survived => {
             let remarks = (!row.summary.is_empty()).then(|| row.summary.clone());
-            Vec::from_iter(figures.map(|(name, cell)| format!("{name} {cell}")).chain(remarks)).join(", ")
+            figures
+                .map(|(name, cell)| format!("{name} {cell}"))
+                .chain(remarks)
+                .collect::<Vec<_>>()
+                .join(", ")
         }
         _ => row.summary.clone(),
     };
@@ -149,7 +153,9 @@ pub fn format_verdict(card: &Scorecard, exit_code: u8) -> String {
         (unknown.count(), "row without a verdict", "rows without a verdict"),
     ];
     let parts = counts.into_iter().filter(|(count, ..)| *count > 0);
-    let parts = Vec::from_iter(parts.map(|(count, one, many)| plural(count as u64, one, many)));
+    let parts: Vec<_> = parts
+        .map(|(count, one, many)| plural(count as u64, one, many))
+        .collect();
     let (word, otherwise) = match exit_code {
         0 => ("✓ passed", "nothing to fix"),
         PROMISE_VIOLATED => ("✗ failed", "see above"),
@@ -175,7 +181,7 @@ fn line(text: &str) -> String {
 
 /// Names the first rows.
 fn names<'a>(rows: impl IntoIterator<Item = &'a Row>, max: usize) -> String {
-    let all = Vec::from_iter(rows.into_iter().map(|row| row.scenario.as_str()));
+    let all: Vec<_> = rows.into_iter().map(|row| row.scenario.as_str()).collect();
     match all.len().saturating_sub(max) {
         0 => all.join(", "),
         more => format!("{} and {more} more", all[..max].join(", ")),
@@ -257,7 +263,7 @@ fn format_legend(card: &Scorecard, is_verbose: bool) -> String {
 }
 
 fn format_cause(card: &Scorecard, cause: &Diagnosis, is_whole: bool) -> String {
-    let rows = Vec::from_iter(card.rows_of(cause));
+    let rows: Vec<_> = card.rows_of(cause).collect();
     if !is_whole {
         let count = plural(rows.len() as u64, "row", "rows");
         return format!("\n{}", line(&format!("{} ({count})", cause.headline())));
@@ -295,20 +301,29 @@ fn format_row(row: &Row) -> String {
 /// Formats the table, and the details of the rows with a finding.
 fn format_rows(card: &Scorecard) -> String {
     let columns = card.shown_columns();
-    let head = Vec::from_iter(columns.iter().map(|(_, name)| *name));
+    let head: Vec<_> = columns.iter().map(|(_, name)| *name).collect();
     let cells = card.rows.iter().map(Row::named_cells);
-    let cells = cells.map(|cells| Vec::from_iter(columns.iter().map(|(column, _)| cells[*column].1.clone())));
-    let mut notable = Vec::from_iter(card.rows.iter().filter(|it| it.seen() > RowResult::Unknown));
+    let cells = cells.map(|cells| {
+        columns
+            .iter()
+            .map(|(column, _)| cells[*column].1.clone())
+            .collect::<Vec<_>>()
+    });
+    let mut notable: Vec<_> = card.rows.iter().filter(|it| it.seen() > RowResult::Unknown).collect();
     notable.retain(|row| !row.summary.is_empty());
     notable.sort_by_key(|row| (row.fails, row.is_fault_free, row.result));
-    let details = String::from_iter(notable.into_iter().map(|row| format!("\n{}", format_row(row))));
+    let details: String = notable
+        .into_iter()
+        .map(|row| format!("\n{}", format_row(row)))
+        .collect();
     let grids = card
         .steps
         .iter()
         .map(StepGrid::cells)
         .filter(|(_, rows)| !rows.is_empty());
-    let grid =
-        String::from_iter(grids.map(|(head, rows)| format!("\n{}", format_terminal_table(&head, rows.into_iter()))));
+    let grid: String = grids
+        .map(|(head, rows)| format!("\n{}", format_terminal_table(&head, rows.into_iter())))
+        .collect();
     format!("\n{}{grid}{details}", format_terminal_table(&head, cells))
 }
 

@@ -59,7 +59,7 @@ fn format_lead(Lead { text, runs, run, .. }: &Lead) -> String {
         .map(|run| format!("report: {}\n", run.join("report.html").display()));
     let text = wrap(&show_hidden_chars(text), terminal_width());
     format!("\nlead: {runs} runs have this unknown verdict, which can hide a bug\n{text}\n")
-        + &String::from_iter(report)
+        + &report.collect::<String>()
 }
 
 /// Formats the result of `test` without its last line. Only `-v` adds the runs, and their kinds of anomaly.
@@ -97,7 +97,7 @@ fn format_failure(outcome: &SearchOutcome) -> String {
     let Some((why, run)) = &outcome.first_failure else {
         return String::new();
     };
-    let run = String::from_iter(run.iter().map(|run| format!("  run: {}\n", run.display())));
+    let run: String = run.iter().map(|run| format!("  run: {}\n", run.display())).collect();
     format!(
         "\nfailed runs: {}; the first error: {why}\n{run}",
         outcome.summary.failed_runs
@@ -119,9 +119,16 @@ pub fn format_shrunk(
     }: &ScoredSearch,
     style: &Style,
 ) -> String {
-    let mut findings = Vec::from_iter(outcome.findings.iter().filter(|finding| finding.minimal.is_some()));
+    let mut findings: Vec<_> = outcome
+        .findings
+        .iter()
+        .filter(|finding| finding.minimal.is_some())
+        .collect();
     findings.sort_by_key(|finding| finding.group.kind.severity);
-    let text = String::from_iter(findings.iter().map(|finding| format_finding(outcome, finding, style)));
+    let text: String = findings
+        .iter()
+        .map(|finding| format_finding(outcome, finding, style))
+        .collect();
     let text = match outcome
         .findings
         .iter()
@@ -170,7 +177,7 @@ fn format_outcome(
             text.extend(run.iter().map(|run| format!("  run: {}\n", run.display())));
         }
     }
-    let mut findings = Vec::from_iter(outcome.findings.iter().filter(|finding| is_shown(finding)));
+    let mut findings: Vec<_> = outcome.findings.iter().filter(|finding| is_shown(finding)).collect();
     findings.sort_by_key(|finding| finding.group.kind.severity);
     findings.retain(|it| it.minimal.is_some() || it.run.as_ref().is_none_or(|run| !omitted.contains(&run)));
     text.extend(findings.iter().map(|finding| format_finding(outcome, finding, style)));
@@ -206,7 +213,10 @@ fn format_finding(outcome: &SearchOutcome, finding: &StoredFinding, style: &Styl
         .findings
         .iter()
         .filter(|other| other.follows.as_ref() == Some(kind));
-    let folded = Vec::from_iter(folded.map(|other| other.group.kind.to_string())).join(", ");
+    let folded = folded
+        .map(|other| other.group.kind.to_string())
+        .collect::<Vec<_>>()
+        .join(", ");
     if !folded.is_empty() {
         head += &format!("{}\n", wrap(&format!("folded: {folded}"), terminal_width()));
     }
@@ -362,7 +372,7 @@ mod tests {
             store: "store".into(),
         };
         let rows = card.rows.iter().filter(|row| row.runs > 0).map(progress_line);
-        let mut text = String::from_iter(rows.chain([cause.headline()]).map(|line| line + "\n"));
+        let mut text: String = rows.chain([cause.headline()]).map(|line| line + "\n").collect();
         text += &format!("{}\n{}", format_test(&search, card, &style), format_verdict(card, 1));
         assert!(text.lines().count() + OTHER_LINES <= 60, "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 120), "{text}");

@@ -15,7 +15,7 @@ pub(crate) fn resolve(store: &Path, relative: &str) -> Option<PathBuf> {
         .split('/')
         .all(|part| !part.is_empty() && !part.starts_with('.'))
         && !relative.split('/').skip(2).any(|part| part == HOSTS_FOLDER);
-    let top = store.join(PathBuf::from_iter(relative.split('/').take(2)));
+    let top = store.join(relative.split('/').take(2).collect::<PathBuf>());
     let is_stored = || run_store::find_history_file(&top).is_ok() && top.is_dir() || run_store::is_matrix(&top);
     (is_allowed && path.canonicalize().ok()? == path && top.parent() != Some(store) && is_stored()).then_some(path)
 }

@@ -134,7 +134,7 @@ impl RunSummary {
         };
         self.environment = plan.environment.to_string();
         self.seed = Some(header.seed);
-        self.versions = shorten(&Vec::from_iter(versions).join(", "));
+        self.versions = shorten(&versions.collect::<Vec<_>>().join(", "));
         self.faults = plan.fault_kinds().into_iter().map(|kind| kind.name()).collect();
     }
 
@@ -185,7 +185,7 @@ impl RunSummary {
 
     /// Returns the kinds of anomaly that start a finding. Violations come first.
     pub(crate) fn findings(&self) -> Vec<&AnomalyKind> {
-        let mut kinds = Vec::from_iter(self.anomalies.iter().filter(|kind| !kind.folded));
+        let mut kinds: Vec<_> = self.anomalies.iter().filter(|kind| !kind.folded).collect();
         kinds.sort_by_key(|kind| std::cmp::Reverse(kind.severity));
         kinds
     }

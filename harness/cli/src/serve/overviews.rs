@@ -62,7 +62,7 @@ impl<'a> Selected<'a> {
     /// Renders the HTML form for filtering runs. The fields in `omitted` are left out.
     fn form(&self, omitted: &[&str]) -> Markup {
         let filter = self.filter;
-        let mut systems = BTreeSet::from_iter(self.all.iter().map(|run| run.label()));
+        let mut systems: BTreeSet<_> = self.all.iter().map(|run| run.label()).collect();
         systems.extend(self.all.iter().map(|run| run.system.clone()));
         let checkers = self
             .all
@@ -73,7 +73,7 @@ impl<'a> Selected<'a> {
             (
                 "system",
                 &filter.system,
-                Vec::from_iter(systems.iter().map(String::as_str)),
+                systems.iter().map(String::as_str).collect::<Vec<_>>(),
             ),
             (
                 "fault",
@@ -84,7 +84,7 @@ impl<'a> Selected<'a> {
             (
                 "checker",
                 &filter.checker,
-                Vec::from_iter(BTreeSet::from_iter(checkers)),
+                checkers.collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>(),
             ),
         ];
         html! {
@@ -126,7 +126,10 @@ fn query(filter: &RunFilter) -> String {
     let names = ["system", "version", "fault", "outcome", "checker", "since"];
     let pairs = names.into_iter().zip([system, version, fault, outcome, checker, since]);
     let pairs = pairs.filter(|(_, value)| !value.is_empty());
-    Vec::from_iter(pairs.map(|(name, value)| format!("{name}={}", encode(value)))).join("&")
+    pairs
+        .map(|(name, value)| format!("{name}={}", encode(value)))
+        .collect::<Vec<_>>()
+        .join("&")
 }
 
 fn outcomes(runs: &[&RunSummary]) -> Markup {
@@ -195,7 +198,7 @@ fn run_row(run: &RunSummary) -> Markup {
 }
 
 fn matrix_row(matrix: &str, runs: &[&RunSummary], query: &str) -> Markup {
-    let list = |items: BTreeSet<String>| truncate_text(&Vec::from_iter(items).join(", "), 200);
+    let list = |items: BTreeSet<String>| truncate_text(&items.into_iter().collect::<Vec<_>>().join(", "), 200);
     html! {
         tr {
             td.n { a href=(format!("/files/{}/index.html", encode(matrix))) { (runs[runs.len() - 1].started) } }
@@ -211,7 +214,7 @@ fn matrix_row(matrix: &str, runs: &[&RunSummary], query: &str) -> Markup {
 fn finding_badges(runs: &[&RunSummary]) -> Markup {
     let kinds = runs.iter().flat_map(|run| run.findings());
     html! {
-        @for (severity, checker) in BTreeSet::from_iter(kinds.map(|kind| (Reverse(kind.severity), &kind.checker))) {
+        @for (severity, checker) in kinds.map(|kind| (Reverse(kind.severity), &kind.checker)).collect::<BTreeSet<_>>() {
             span class={ "badge " (severity_name(severity.0)) } { (checker) } " "
         }
     }
@@ -252,7 +255,10 @@ pub(crate) fn anomalies(selected: &Selected) -> Markup {
 }
 
 pub(crate) fn trends(selected: &Selected) -> Markup {
-    let days = Vec::from_iter(selected.groups(|run| ((run.label(), &run.environment), run.day())));
+    let days: Vec<_> = selected
+        .groups(|run| ((run.label(), &run.environment), run.day()))
+        .into_iter()
+        .collect();
     let searches = searches::read(selected.store, selected.filter);
     let content = html! {
         (crate::serve::scorecards::over_the_nights(&searches))
@@ -292,7 +298,7 @@ fn trend_row(day: &str, runs: &[&RunSummary], longest: f64) -> Markup {
 }
 
 fn failover(runs: &[&RunSummary]) -> Option<(f64, f64)> {
-    let mut times = Vec::from_iter(runs.iter().filter_map(|run| run.failover));
+    let mut times: Vec<_> = runs.iter().filter_map(|run| run.failover).collect();
     times.sort_by(|a, b| a.0.total_cmp(&b.0));
     Some((
         times.get(times.len() / 2)?.0,
@@ -319,7 +325,7 @@ pub(crate) fn matrices(selected: &Selected) -> Markup {
             @if let Some(matrix) = matrix {
                 tr {
                     td.n { a href=(format!("/files/{}/index.html", encode(matrix))) { (show_hidden_chars(matrix)) } }
-                    td { (Vec::from_iter(BTreeSet::from_iter(runs.iter().map(|run| run.label()))).join(", ")) }
+                    td { (runs.iter().map(|run| run.label()).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ")) }
                     td { (outcomes(runs)) }
                 }
             }

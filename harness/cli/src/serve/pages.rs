@@ -73,7 +73,10 @@ pub(crate) fn report_url(run: &RunSummary) -> String {
 }
 
 pub(crate) fn run(run: &RunSummary, files: &[(String, u64)], all: &[Arc<RunSummary>]) -> Markup {
-    let mut others = Vec::from_iter(all.iter().filter(|other| other.id != run.id && other.state == "ended"));
+    let mut others: Vec<_> = all
+        .iter()
+        .filter(|other| other.id != run.id && other.state == "ended")
+        .collect();
     // The first choice is the previous run with the same name.
     others.sort_by_key(|other| (other.name != run.name, other.started > run.started));
     others.truncate(MAX_COMPARABLE);
@@ -84,7 +87,7 @@ pub(crate) fn run(run: &RunSummary, files: &[(String, u64)], all: &[Arc<RunSumma
         ul { @for kind in run.findings() {
             li { (severity_name(kind.severity)) " of " (kind.checker) ": " (kind.title) }
         } }
-        @let folded = Vec::from_iter(run.anomalies.iter().filter(|kind| kind.folded).map(|kind| kind.checker.as_str()));
+        @let folded: Vec<_> = run.anomalies.iter().filter(|kind| kind.folded).map(|kind| kind.checker.as_str()).collect();
         @if !folded.is_empty() { p.quiet { "Folded into these findings: " (folded.join(", ")) "." } }
         form action="/diff" {
             a.button #report href=(report_url(run)) { "Report" }

@@ -73,7 +73,7 @@ fn files_in(store: &Path, folder: &str) -> Vec<PathBuf> {
         .filter(|part| !part.as_os_str().is_empty());
     let folder = (!parts.any(|part| store.join(part).is_symlink())).then(|| store.join(folder));
     let entries = folder.iter().flat_map(std::fs::read_dir).flatten().flatten();
-    let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
+    let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
     paths.sort_by(|a, b| b.cmp(a));
     paths
 }

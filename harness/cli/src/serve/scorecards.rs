@@ -67,7 +67,7 @@ fn plot(scenario: &str, nights: &[&Search]) -> Markup {
     let found = nights
         .iter()
         .map(|night| rows(night).find(|row| row.scenario == scenario));
-    let found = Vec::from_iter(found);
+    let found: Vec<_> = found.collect();
     let top = found
         .iter()
         .flatten()

@@ -32,12 +32,12 @@ impl Search {
 
     /// Returns the findings that follow from no other one, or that were shrunk. Violations come first.
     fn shown(&self) -> Vec<&StoredFinding> {
-        let mut shown = Vec::from_iter(
-            self.outcome
-                .findings
-                .iter()
-                .filter(|f| f.follows.is_none() || f.minimal.is_some()),
-        );
+        let mut shown: Vec<_> = self
+            .outcome
+            .findings
+            .iter()
+            .filter(|f| f.follows.is_none() || f.minimal.is_some())
+            .collect();
         shown.sort_by_key(|finding| std::cmp::Reverse(finding.group.kind.severity));
         shown
     }
@@ -127,7 +127,7 @@ pub(crate) fn page(search: &Search) -> Markup {
             @let FindingGroup { kind, title, runs, .. } = &finding.group;
             @let follows = |other: &&StoredFinding| other.follows.as_ref().is_some_and(|c| c.checker == kind.checker);
             @let folded = search.outcome.findings.iter().filter(follows);
-            @let folded = Vec::from_iter(folded.map(|it| &*it.group.kind.checker));
+            @let folded: Vec<_> = folded.map(|it| &*it.group.kind.checker).collect();
             article class={ "card anomaly " (severity_name(kind.severity)) } {
                 h3 { (truncate_text(title, 300)) }
                 p { (describe(finding)) ". Seen in " (plural(*runs, "run", "runs")) "." }

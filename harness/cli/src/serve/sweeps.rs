@@ -32,7 +32,7 @@ impl Sweep {
 
     /// Returns the findings, with the violations first.
     fn shown(&self) -> Vec<&SweepFinding> {
-        let mut shown = Vec::from_iter(&self.findings);
+        let mut shown: Vec<_> = self.findings.iter().collect();
         shown.sort_by_key(|finding| std::cmp::Reverse(finding.kind.severity));
         shown
     }

@@ -30,7 +30,13 @@ const TIMEOUT: Nanos = Nanos::secs(30);
 
 pub(super) fn run(args: &MessageComplexityArgs, store: &Path) -> Result<ExitCode, Failure> {
     let conditions = start_conditions(&args.systems)?;
-    let sizes = Vec::from_iter(BTreeSet::from_iter(args.sizes.iter().copied()));
+    let sizes: Vec<_> = args
+        .sizes
+        .iter()
+        .copied()
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
     let clusters = clusters(&args.env, &sizes)?;
     let dir = RunDir::create(store, "study-complexity").map_err(Failure::usage_error)?;
     // The allowed error of an average is 5 % for 100 seeds.
@@ -93,7 +99,7 @@ fn start_conditions(systems: &[String]) -> Result<Vec<(ProtocolKind, &'static St
     let known = ProtocolKind::ALL
         .iter()
         .filter_map(|&kind| Some((kind, kind.definition().complexity?)));
-    let names = Vec::from_iter(known.clone().map(|(kind, _)| kind.name()));
+    let names: Vec<_> = known.clone().map(|(kind, _)| kind.name()).collect();
     if let Some(unknown) = systems.iter().find(|system| !names.contains(&system.as_str())) {
         return Err(Failure::usage_error(format!(
             "cannot count the messages of '{unknown}': expected one of {}",
@@ -109,7 +115,7 @@ fn start_conditions(systems: &[String]) -> Result<Vec<(ProtocolKind, &'static St
 /// Pairs each environment with each cluster size that the environment supports. `sizes` must be sorted.
 fn clusters(environments: &[Environment], sizes: &[u32]) -> Result<Vec<(Environment, u32)>, Failure> {
     let mut clusters = Vec::new();
-    for &environment in BTreeSet::from_iter(environments) {
+    for &environment in environments.iter().collect::<BTreeSet<_>>() {
         let limit = match environment {
             Environment::Sim => u32::MAX,
             Environment::Local if sizes[0] <= MAX_LOCAL_SIZE => MAX_LOCAL_SIZE,

@@ -58,7 +58,7 @@ pub(super) fn run(flags: &[String], store: &Path) -> Result<ExitCode, Failure> {
             verdicts,
         });
     }
-    let quoted = Vec::from_iter(flags.iter().map(|flag| plan_file::shell_quote(flag)));
+    let quoted: Vec<_> = flags.iter().map(|flag| plan_file::shell_quote(flag)).collect();
     let command = format!("splitbrain study fencing -- {}", quoted.join(" "));
     super::present(
         &dir,
@@ -66,7 +66,7 @@ pub(super) fn run(flags: &[String], store: &Path) -> Result<ExitCode, Failure> {
         fencing_table(&runs),
         &format!("replay: {command}"),
     )?;
-    let verdicts = Vec::from_iter(runs.into_iter().flat_map(|run| run.verdicts));
+    let verdicts: Vec<_> = runs.into_iter().flat_map(|run| run.verdicts).collect();
     Ok(ExitCode::from(exit::exit_code_for_validity(worst_validity(&verdicts))))
 }
 

@@ -23,7 +23,12 @@ fn present(dir: &RunDir, page: &str, rows: Vec<Vec<String>>, summary: &str) -> R
     dir.write("report.html", page)
         .and_then(|()| dir.update_latest_link())
         .map_err(Failure::harness_error)?;
-    let table = Builder::from_iter(rows).build().with(Style::sharp()).to_string();
+    let table = rows
+        .into_iter()
+        .collect::<Builder>()
+        .build()
+        .with(Style::sharp())
+        .to_string();
     print(&format!(
         "\n{table}\n{summary}\nreport: {}\n",
         dir.file_path("report.html").display()

@@ -7,7 +7,10 @@ const KILL_ALL: &str = "at = '100ms', lasting = '1s', fault = 'kill', target = '
 const PAUSE_LEADER: &str = "at = '100ms', lasting = '2s', fault = 'pause', target = 'leader'";
 
 fn write_plan(bench: &Bench, settings: &str, script: &[(u32, &str)]) {
-    let entries = Vec::from_iter(script.iter().map(|(n, keys)| format!("{{ episode = {n}, {keys} }}")));
+    let entries: Vec<_> = script
+        .iter()
+        .map(|(n, keys)| format!("{{ episode = {n}, {keys} }}"))
+        .collect();
     let head = "system = 'raft'\nenvironment = 'sim'\ntime-limit = '5m'\nseed = 1";
     let plan = format!("{head}\n{settings}\nscript = [{}]", entries.join(", "));
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
@@ -24,11 +27,18 @@ fn outline(events: &[Event]) -> Vec<(String, Nanos)> {
         Body::Phase { phase } if *phase == RunPhase::Heal => Some("end".to_string()),
         _ => None,
     };
-    Vec::from_iter(events.iter().filter_map(|event| Some((word(event)?, event.time))))
+    events
+        .iter()
+        .filter_map(|event| Some((word(event)?, event.time)))
+        .collect()
 }
 
 fn words(outline: &[(String, Nanos)]) -> String {
-    Vec::from_iter(outline.iter().map(|(word, _)| word.as_str())).join(", ")
+    outline
+        .iter()
+        .map(|(word, _)| word.as_str())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[test]

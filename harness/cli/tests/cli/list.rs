@@ -32,7 +32,11 @@ fn table_has_all_systems_and_fits() {
 fn a_bare_list_is_an_index_of_commands_that_work() {
     let bench = Bench::new();
     let index = bench.run("list").exits(0).out;
-    let commands = Vec::from_iter(index.split('│').map(str::trim).filter(|cell| cell.starts_with("list ")));
+    let commands: Vec<_> = index
+        .split('│')
+        .map(str::trim)
+        .filter(|cell| cell.starts_with("list "))
+        .collect();
     assert!(commands.len() >= 8 && index.lines().count() < 20, "{index}");
     for command in commands {
         bench.run(&command.replace("NAME", "raft")).exits(0);

@@ -11,7 +11,9 @@ fn links(page: &str) -> Vec<String> {
         Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => Some(dest_url.to_string()),
         _ => None,
     };
-    Vec::from_iter(Parser::new_ext(page, Options::ENABLE_TABLES).filter_map(target))
+    Parser::new_ext(page, Options::ENABLE_TABLES)
+        .filter_map(target)
+        .collect()
 }
 
 /// Returns the anchors that GitHub gives to the headings of a page.
@@ -52,7 +54,7 @@ fn broken_links(page: &Path) -> Vec<String> {
         }
     };
     let links = links(&std::fs::read_to_string(page).unwrap()).into_iter();
-    Vec::from_iter(links.filter(|link| !link.contains("://")).filter(is_broken))
+    links.filter(|link| !link.contains("://")).filter(is_broken).collect()
 }
 
 #[test]

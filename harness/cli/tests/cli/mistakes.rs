@@ -8,7 +8,9 @@ use serde_json::Value;
 /// Returns the name and the result of `check` for each recorded run whose name `selects` accepts.
 fn judged(selects: impl Fn(&[&str]) -> bool) -> Vec<(&'static str, &'static Value)> {
     let own = (RESULTS.iter()).filter_map(|(name, result)| Some((name.strip_prefix("mistakes.")?, result)));
-    let runs = Vec::from_iter(own.filter(|(name, _)| selects(&Vec::from_iter(name.split('.')))));
+    let runs: Vec<_> = own
+        .filter(|(name, _)| selects(&name.split('.').collect::<Vec<_>>()))
+        .collect();
     assert!(!runs.is_empty());
     runs
 }
@@ -20,7 +22,7 @@ fn is_correct(name: &[&str]) -> bool {
 #[test]
 fn each_mistake_is_invalid_and_its_strongest_evidence_comes_first() {
     for (name, result) in judged(|name| !is_correct(name)) {
-        let expected: &[&str] = match Vec::from_iter(name.split('.'))[..] {
+        let expected: &[&str] = match name.split('.').collect::<Vec<_>>()[..] {
             ["gives-up" | "no-expiry", ..] => &["recovery"],
             ["stale-master", ..] => &["durable-writes"],
             [_, "work", ..] => &["exclusive-work"],
@@ -81,7 +83,7 @@ fn each_run_names_its_cause_and_the_correct_service_gets_only_limits() {
     for (name, result) in judged(|_| true) {
         let causes = result["causes"].as_array().map_or(&[][..], Vec::as_slice);
         let mistakes = causes.iter().filter(|cause| cause["kind"] != "limit");
-        let found = Vec::from_iter(mistakes.map(|cause| cause["name"].as_str().unwrap()));
+        let found: Vec<_> = mistakes.map(|cause| cause["name"].as_str().unwrap()).collect();
         let expected = match name.split('.').next().unwrap() {
             "ignores-loss" | "drains-backlog" => Some("works-after-loss"),
             "blind-renewal" | "ignores-refusal" => Some("never-notices"),

@@ -77,10 +77,13 @@ fn the_words_leader_and_standby_select_hosts_when_the_fault_starts() {
     for seed in 1..=8 {
         bench.run(&format!("run plan.toml --seed {seed}")).exits(0);
         let events = bench.history("lease-server").events;
-        let actions = Vec::from_iter(events.iter().filter_map(|event| match &event.body {
-            splitbrain_core::Body::Fault(step) if event.kind == splitbrain_core::Kind::Ok => Some(&step.action),
-            _ => None,
-        }));
+        let actions: Vec<_> = events
+            .iter()
+            .filter_map(|event| match &event.body {
+                splitbrain_core::Body::Fault(step) if event.kind == splitbrain_core::Kind::Ok => Some(&step.action),
+                _ => None,
+            })
+            .collect();
         let leader = actions[0].hosts()[0];
         let standbys = actions[1].hosts();
         assert!(standbys.len() == 2 && standbys.iter().all(|it| *it != leader && it.as_str().starts_with('c')));

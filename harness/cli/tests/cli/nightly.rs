@@ -87,7 +87,7 @@ fn a_dry_run_prints_the_faults_of_the_run() {
         toml::from_str(&fs::read_to_string(bench.latest("raft").join("schedule.toml")).unwrap()).unwrap();
     let faults = |plan: &Value| {
         let keys = |fault: &Value| ["at", "lasting", "fault", "shape", "packets"].map(|key| fault[key].clone());
-        Vec::from_iter(plan["script"].as_array().unwrap().iter().map(keys))
+        plan["script"].as_array().unwrap().iter().map(keys).collect::<Vec<_>>()
     };
     assert_eq!(faults(&planned), faults(&schedule));
     assert!(faults(&planned).len() > 4 && progress.matches(" is healed\n").count() == faults(&planned).len());

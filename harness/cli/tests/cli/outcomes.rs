@@ -144,14 +144,16 @@ fn short_help_has_the_common_flags_and_long_help_has_all() {
 #[test]
 fn the_help_has_each_command_in_one_group() {
     let reference = include_str!("../../reference/commands.md").lines();
-    let mut all = Vec::from_iter(reference.filter_map(|line| line.strip_prefix("| [`")?.split('`').next()));
+    let mut all: Vec<_> = reference
+        .filter_map(|line| line.strip_prefix("| [`")?.split('`').next())
+        .collect();
     all.sort();
     for word in ["-h", "--help", "help"] {
         let help = Bench::new().run(word).exits(0).out;
         let (_, list) = help.split_once("Start here:").expect(&help);
         let lines = list.lines().take_while(|line| *line != "Options:");
         let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-        let mut grouped = Vec::from_iter(names.filter(|name| !name.is_empty()));
+        let mut grouped: Vec<_> = names.filter(|name| !name.is_empty()).collect();
         assert_eq!(grouped[..5], ["init", "test", "run", "list", "doctor"]);
         grouped.sort();
         assert_eq!(grouped, all);

@@ -86,7 +86,13 @@ fn mutant_table(kind: &ProtocolKind) -> String {
 #[test]
 fn search_finds_no_anomaly_of_a_mutant_without_the_mutant() {
     for kind in listed_protocols() {
-        for arguments in BTreeSet::from_iter(kind.definition().mutants.iter().map(|mutant| mutant.arguments)) {
+        for arguments in kind
+            .definition()
+            .mutants
+            .iter()
+            .map(|mutant| mutant.arguments)
+            .collect::<BTreeSet<_>>()
+        {
             let search = format!("search --system {} --runs 30 --no-shrink --seed 1", kind.name());
             // Correct protocols also have hazards, but none of stability.
             let ran = Bench::new()
@@ -104,7 +110,7 @@ fn search_finds_no_anomaly_of_a_mutant_without_the_mutant() {
 #[test]
 fn the_named_checker_finds_each_mutant() {
     const MARKER: &str = "<!-- generated tables -->\n";
-    let tables = String::from_iter(listed_protocols().map(mutant_table));
+    let tables: String = listed_protocols().map(mutant_table).collect();
     let readme = std::fs::read_to_string(README).unwrap();
     let (text, known) = readme.split_once(MARKER).unwrap();
     if std::env::var("UPDATE").is_ok() {
@@ -120,7 +126,10 @@ fn the_named_checker_finds_each_mutant() {
 #[test]
 fn the_commands_of_the_readme_print_the_stated_text() {
     let readme = std::fs::read_to_string(README).unwrap();
-    let commands = Vec::from_iter(readme.lines().filter_map(|line| line.strip_prefix("splitbrain ")));
+    let commands: Vec<_> = readme
+        .lines()
+        .filter_map(|line| line.strip_prefix("splitbrain "))
+        .collect();
     assert!(commands.len() >= 10);
     for line in commands {
         let (command, text) = line.split_once("  # ").expect(line);

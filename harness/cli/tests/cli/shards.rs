@@ -7,11 +7,18 @@ use std::path::{Path, PathBuf};
 const MATRIX: &str = "matrix --systems raft --env sim --faults none --time-limit 2s --seeds 5 --seed 1";
 
 fn paths(dir: &Path, pattern: &str) -> Vec<PathBuf> {
-    Vec::from_iter(glob::glob(&format!("{}/{pattern}", dir.display())).unwrap().flatten())
+    glob::glob(&format!("{}/{pattern}", dir.display()))
+        .unwrap()
+        .flatten()
+        .into_iter()
+        .collect()
 }
 
 fn histories(matrix: &Path) -> Vec<Vec<u8>> {
-    Vec::from_iter(paths(matrix, "cells/*/raft/2*").iter().map(|run| history_bytes(run)))
+    paths(matrix, "cells/*/raft/2*")
+        .iter()
+        .map(|run| history_bytes(run))
+        .collect()
 }
 
 fn shards(bench: &Bench) -> Vec<PathBuf> {
@@ -44,7 +51,10 @@ fn merged_shards_equal_the_whole_matrix() {
         Ran::of(command.current_dir(bench.dir.path()).output().unwrap()).exits(0);
     }
     assert_eq!(
-        Vec::from_iter(shards(&bench).iter().map(|shard| histories(shard).len())),
+        shards(&bench)
+            .iter()
+            .map(|shard| histories(shard).len())
+            .collect::<Vec<_>>(),
         [3, 2]
     );
     assert!(merge(&bench, &shards(&bench)).exits(0).out.contains("5 runs: 5 valid"));
@@ -154,7 +164,7 @@ fn the_shards_of_a_search_divide_the_runs_and_share_the_corpus() {
         let corpus: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
         corpus["entries"].as_array().unwrap().clone()
     };
-    let files = Vec::from_iter(paths(bench.dir.path(), "common/*").iter().map(schedules));
+    let files: Vec<_> = paths(bench.dir.path(), "common/*").iter().map(schedules).collect();
     assert!(files[1].len() > files[0].len() && files[0].iter().all(|entry| files[1].contains(entry)));
     let continued = format!("a corpus of {} schedules", files[1].len());
     assert!(search("--corpus common").exits(0).err.contains(&continued));

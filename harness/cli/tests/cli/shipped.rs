@@ -129,7 +129,10 @@ fn the_help_names_no_file_of_the_checkout() {
         .map(|word| word.trim_matches('.'))
         .filter(|word| !word.starts_with('/'));
     let is_in_checkout = |word: &&str| word.contains(['/', '.']) && Path::new(ROOT).join(word).is_file();
-    let found = Vec::from_iter(paths.filter(is_in_checkout).filter(|word| !word.starts_with("store/")));
+    let found: Vec<_> = paths
+        .filter(is_in_checkout)
+        .filter(|word| !word.starts_with("store/"))
+        .collect();
     assert_eq!(found, [""; 0]);
 }
 

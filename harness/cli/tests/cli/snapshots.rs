@@ -18,7 +18,9 @@ const MINOR_FIGURES: [&str; 5] = [" p50", " p90", "(fault ", "scheduling delay",
 pub static RESULTS: LazyLock<BTreeMap<String, Value>> = LazyLock::new(|| {
     let files = fs::read_dir(FOLDER).unwrap();
     let files = files.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let names = Vec::from_iter(files.filter_map(|file| Some(file.strip_suffix(EXTENSION)?.to_string())));
+    let names: Vec<_> = files
+        .filter_map(|file| Some(file.strip_suffix(EXTENSION)?.to_string()))
+        .collect();
     let check = |name: &String| {
         let bench = Bench::new();
         let mut command = bench.command("check --json");
@@ -31,7 +33,9 @@ pub static RESULTS: LazyLock<BTreeMap<String, Value>> = LazyLock::new(|| {
     };
     std::thread::scope(|scope| {
         let parts = names.chunks(names.len().div_ceil(4));
-        let threads = Vec::from_iter(parts.map(|part| scope.spawn(move || Vec::from_iter(part.iter().map(check)))));
+        let threads: Vec<_> = parts
+            .map(|part| scope.spawn(move || part.iter().map(check).collect::<Vec<_>>()))
+            .collect();
         threads.into_iter().flat_map(|it| it.join().unwrap()).collect()
     })
 });
@@ -65,7 +69,7 @@ fn fields(result: &Value) -> Vec<String> {
         fields.extend([format!("{kind} {name}: {evidence}"), format!("remedy: {remedy}")]);
     }
     for doubt in list(result, "possible_causes") {
-        let names = Vec::from_iter(list(doubt, "names").iter().filter_map(Value::as_str));
+        let names: Vec<_> = list(doubt, "names").iter().filter_map(Value::as_str).collect();
         fields.push(format!("possibly {}: {}", names.join(", "), text(doubt, "evidence")));
     }
     for figure in verdicts.iter().flat_map(|verdict| list(verdict, "figures")) {
@@ -114,10 +118,12 @@ fn each_history_has_its_accepted_result() {
     for (name, result) in RESULTS.iter() {
         let Entry { fields: old, notes } = entries.remove(&**name).unwrap_or_default();
         let new = fields(result);
-        let new = Vec::from_iter(new.iter().map(String::as_str));
+        let new: Vec<_> = new.iter().map(String::as_str).collect();
         file += &format!("{name}{SEPARATOR}{}\n{notes}\n", new.join(SEPARATOR));
         let only_in = |own: &[&str], other: &[&str], sign: char| {
-            String::from_iter((own.iter().filter(|it| !other.contains(it))).map(|it| format!("  {sign} {it}\n")))
+            (own.iter().filter(|it| !other.contains(it)))
+                .map(|it| format!("  {sign} {it}\n"))
+                .collect::<String>()
         };
         if old != new {
             let removed = only_in(&old, &new, '-');

@@ -136,7 +136,7 @@ fn runs_are_grouped_by_name_with_invalid_runs_first_and_matrices_folded() {
     bench.run(&format!("run {VALID} --name newer")).exits(0);
     bench.run(&format!("matrix --systems bully --seeds 3 {VALID}")).exits(0);
     let server = Server::start(&bench);
-    let rows = |page: &str| Vec::from_iter(page.split("<tr>").skip(2).map(str::to_string));
+    let rows = |page: &str| page.split("<tr>").skip(2).map(str::to_string).collect::<Vec<_>>();
     let home = server.get("/", 200);
     let expected = ["mailer: ", "billing: ", "matrix of bully", "newer: "];
     assert!(
@@ -145,7 +145,7 @@ fn runs_are_grouped_by_name_with_invalid_runs_first_and_matrices_folded() {
     );
     assert_eq!(rows(&server.get(&link(&home, "cells"), 200)).len(), 3);
     let groups = rows(&server.get("/anomalies", 200));
-    let violations = Vec::from_iter(groups.iter().filter(|row| row.contains("badge violation")));
+    let violations: Vec<_> = groups.iter().filter(|row| row.contains("badge violation")).collect();
     assert!(
         violations.len() == 2 && violations.iter().all(|row| row.contains(">1 of 1<")),
         "{groups:?}"

@@ -76,7 +76,7 @@ pub fn writes(bench: &Bench) -> Vec<WriteEvent> {
 pub fn check(bench: &Bench) {
     let files = text_of(&bench.latest("candidate")) + &format!("{:?}", bench.history("candidate").events);
     assert!(!files.contains("planted-password") && !files.contains("planted-value"));
-    let stored = BTreeSet::from_iter(files.lines().filter_map(|line| line.strip_prefix("stored ")));
+    let stored: BTreeSet<_> = files.lines().filter_map(|line| line.strip_prefix("stored ")).collect();
     let writes = writes(bench);
     let mut seen = BTreeSet::new();
     for write in &writes {

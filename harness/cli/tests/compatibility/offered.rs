@@ -163,7 +163,7 @@ fn names_of_the_causes_remain(release: &Release) {
     let page = run(&Bench::new(), "man causes").exits(0).out;
     let names = page
         .lines()
-        .filter_map(|line| match Vec::from_iter(line.split('│').map(str::trim))[..] {
+        .filter_map(|line| match line.split('│').map(str::trim).collect::<Vec<_>>()[..] {
             ["", name, "cause" | "limit" | "advice", ..] => Some(name),
             _ => None,
         });
@@ -201,7 +201,10 @@ fn names(prefix: &str, value: &Value, found: &mut Vec<String>) {
 /// The plans use each key of the release. A plan must be accepted, and must give the same faults.
 fn plans_and_seeds_give_the_same_faults(release: &Release) {
     let plans = release.path("plans").read_dir().unwrap().flatten();
-    let mut lines = Vec::from_iter(plans.map(|plan| plan.file_name().into_string().unwrap() + " --seed 1"));
+    let mut lines: Vec<_> = plans
+        .map(|plan| plan.file_name().into_string().unwrap() + " --seed 1")
+        .into_iter()
+        .collect();
     for seed in [1, 7, 4_294_967_295_u64] {
         lines.extend((release.drawn.iter()).map(|flags| format!("{flags} --seed {seed}").trim().to_string()));
     }

@@ -50,7 +50,7 @@ fn store_old_run(bench: &Bench, flags: &str) -> History {
         .events
         .iter()
         .map(|event| serde_json::to_string(event).unwrap() + "\n");
-    let text = serde_json::to_string(&history.header).unwrap() + "\n" + &String::from_iter(lines);
+    let text = serde_json::to_string(&history.header).unwrap() + "\n" + &lines.collect::<String>();
     std::fs::write(folder.join(run_store::HISTORY_FILE), text).unwrap();
     std::fs::write(folder.join("plan.toml"), toml::to_string(&history.header.plan).unwrap()).unwrap();
     for file in ["schedule.toml", run_store::COMPRESSED_HISTORY_FILE] {

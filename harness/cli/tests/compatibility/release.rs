@@ -103,10 +103,10 @@ impl Release {
     /// Asserts that `facts` contains each line of the recorded file `name`.
     #[track_caller]
     pub fn assert_kept(&self, name: &str, facts: impl IntoIterator<Item = String>) {
-        let facts = BTreeSet::from_iter(facts);
+        let facts: BTreeSet<_> = facts.into_iter().collect();
         let file = self.path(name);
         if self.is_being_recorded() {
-            std::fs::write(&file, String::from_iter(facts.iter().map(|f| format!("{f}\n")))).unwrap();
+            std::fs::write(&file, facts.iter().map(|f| format!("{f}\n")).collect::<String>()).unwrap();
         }
         let recorded = std::fs::read_to_string(file).unwrap();
         assert!(!recorded.is_empty(), "{name} is empty");
@@ -118,7 +118,11 @@ impl Release {
         };
         let is_recording = self.is_being_recorded();
         let expected = (recorded.lines()).map(|line| correction(line).filter(|_| !is_recording).unwrap_or(line));
-        let lost = Vec::from_iter(expected.filter(|line| !facts.contains(*line))).join("\n");
+        let lost = expected
+            .filter(|line| !facts.contains(*line))
+            .into_iter()
+            .collect::<Vec<_>>()
+            .join("\n");
         assert!(lost.is_empty(), "this build breaks {}/{name}:\n{lost}", self.folder);
     }
 

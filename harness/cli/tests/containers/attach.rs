@@ -73,7 +73,7 @@ impl Containers {
                 "run --detach {policy} {label} --name={name}-{n} --network={name} --network-alias={host} \
                  --hostname={host} {image} bash -c"
             );
-            sh("docker", &Vec::from_iter(flags.split(' ').chain([*script])));
+            sh("docker", &flags.split(' ').chain([*script]).collect::<Vec<_>>());
         }
         let plan = plan.replace("NAME", name);
         std::fs::write(containers.bench.dir.path().join("plan.toml"), plan).unwrap();
@@ -273,7 +273,10 @@ fn a_revocation_leaves_the_other_keys_of_an_attached_server() {
     assert!(before.contains(r#""count":"4""#), "{before}");
     // etcd does not show that it has refused the transactions of the standby.
     let refusal = containers.bench.run(&containers.arguments()).exits(4);
-    let refusal = Vec::from_iter((refusal.err + &refusal.out).split_whitespace()).join(" ");
+    let refusal = (refusal.err + &refusal.out)
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     assert!(refusal.contains(r#"set prefix = "app/leader" in"#), "{refusal}");
     let has_lost = |n| sh("docker", &["logs", &containers.container(n)]).contains("lost");
     assert!(!has_lost(1) && !has_lost(2));
@@ -387,5 +390,5 @@ fn the_tap_joins_open_connections_and_returns_with_a_container() {
     let processes = writes
         .iter()
         .filter_map(|write| write.accepted_job()?.split('-').next());
-    assert_eq!(std::collections::BTreeSet::from_iter(processes).len(), 3);
+    assert_eq!(processes.collect::<std::collections::BTreeSet<_>>().len(), 3);
 }

@@ -27,7 +27,7 @@ fn nothing_is_left(control: u32) -> Result<(), String> {
         .flat_map(of_kind);
     let is_own =
         |(kind, id): &(&str, String)| try_sh("docker", &[kind, "inspect", id]).is_some_and(|it| it.contains(&mark));
-    let left = Vec::from_iter(all.filter(is_own));
+    let left: Vec<_> = all.filter(is_own).collect();
     if left.is_empty() {
         Ok(())
     } else {

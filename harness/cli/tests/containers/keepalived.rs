@@ -26,7 +26,10 @@ impl Machines {
     fn start() -> Machines {
         if try_sh("docker", &["image", "inspect", IMAGE]).is_none() {
             let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../environments/docker/base-image");
-            sh(script, &Vec::from_iter([IMAGE].into_iter().chain(PACKAGES.split(' '))));
+            sh(
+                script,
+                &[IMAGE].into_iter().chain(PACKAGES.split(' ')).collect::<Vec<_>>(),
+            );
         }
         let name = format!("sbtest-vip-{}", std::process::id());
         let bench = Bench::new();
@@ -51,7 +54,10 @@ impl Machines {
             );
             sh(
                 "docker",
-                &Vec::from_iter(flags.split(' ').chain([&key, IMAGE, "sh", "-c", BOOT])),
+                &flags
+                    .split(' ')
+                    .chain([&key, IMAGE, "sh", "-c", BOOT])
+                    .collect::<Vec<_>>(),
             );
         }
         machines.await_first_master();

@@ -93,18 +93,23 @@ fn with_real_names(arguments: &str, bench: &Bench, hosts: &mut Option<SshHosts>)
             root().join(word).display().to_string()
         } else if word.contains('*') {
             let paths = glob::glob(&format!("{}/{word}", bench.dir.path().display())).unwrap();
-            Vec::from_iter(paths.flatten().map(|path| path.display().to_string())).join(" ")
+            paths
+                .flatten()
+                .map(|path| path.display().to_string())
+                .into_iter()
+                .collect::<Vec<_>>()
+                .join(" ")
         } else {
             word.to_string()
         }
     };
-    Vec::from_iter(arguments.split(' ').map(expand)).join(" ")
+    arguments.split(' ').map(expand).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
 fn the_readme_shows_real_output() {
     // Hosts and times differ from run to run.
-    let letters = |text: &str| String::from_iter(text.chars().filter(|c| c.is_alphabetic()));
+    let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
     let bench = Bench::new();
     let commands = manual::blocks(README, "sh").remove(0);
     let Some(Line::Splitbrain(arguments, code)) = commands.lines().last().and_then(Line::parse) else {

@@ -231,7 +231,13 @@ const NAMES: &str = r#"
 fn names_resolve_on_machines_and_a_wrong_one_is_reported() {
     let hosts = SshHosts::start(3);
     let bench = Bench::new();
-    let files = || Vec::from_iter(hosts.names.iter().map(|name| hosts.exec(name, "cat /etc/hosts")));
+    let files = || {
+        hosts
+            .names
+            .iter()
+            .map(|name| hosts.exec(name, "cat /etc/hosts"))
+            .collect::<Vec<_>>()
+    };
     let before = files();
     let line = format!("run plan.toml {}", hosts.flags(3));
     let run = |name: &str| {

@@ -101,14 +101,18 @@ fn mutate(rng: &mut Rng, text: &str) -> String {
         .map(String::from)
         .collect();
     // Most lines of a native history are observations, so other lines are preferred.
-    let mut choices = Vec::from_iter((0..lines.len()).filter(|n| n % 8 == 0 || !lines[*n].contains("observe")));
+    let mut choices: Vec<_> = (0..lines.len())
+        .filter(|n| n % 8 == 0 || !lines[*n].contains("observe"))
+        .collect();
     choices.extend([0, lines.len() - 1].repeat(choices.len() / 10));
     for _ in 0..rng.random_range(1..=3) {
         let n = *pick(rng, &choices);
         let other = lines[*pick(rng, &choices)].clone();
         let mut parts = tokens(&lines[n]);
         parts.push("");
-        let numbers = Vec::from_iter((0..parts.len()).filter(|at| parts[*at].parse::<u64>().is_ok()));
+        let numbers: Vec<_> = (0..parts.len())
+            .filter(|at| parts[*at].parse::<u64>().is_ok())
+            .collect();
         let at = rng.random_range(0..parts.len());
         match rng.random_range(0..10) {
             0..5 if !numbers.is_empty() => parts[*pick(rng, &numbers)] = *pick(rng, &NUMBERS),
@@ -151,7 +155,7 @@ fn run_round(corpus: &Corpus, round: u64) -> usize {
     };
     let (foreign, model) = pick(rng, &corpus.foreign);
     let mut create = |prefix: &str, count: usize, originals: &[String]| {
-        let names = Vec::from_iter((0..count).map(|n| format!("{prefix}{n}")));
+        let names: Vec<_> = (0..count).map(|n| format!("{prefix}{n}")).collect();
         for (name, original) in names.iter().zip(originals.iter().cycle()) {
             fs::write(dir.join(name), mutate(rng, original)).unwrap();
         }
@@ -175,9 +179,9 @@ fn run_round(corpus: &Corpus, round: u64) -> usize {
 fn mutated_inputs_cause_no_panic() {
     let rounds = std::env::var("SPLITBRAIN_FUZZ_ROUNDS").unwrap_or(ROUNDS.into());
     let (first, end) = rounds.split_once("..").expect("a range such as 0..10");
-    let rounds = Vec::from_iter(first.parse().unwrap()..end.parse().unwrap());
+    let rounds: Vec<_> = (first.parse().unwrap()..end.parse().unwrap()).collect();
     let corpus = Corpus::create();
-    let halves = Vec::from_iter(rounds.chunks(rounds.len().div_ceil(2)));
+    let halves: Vec<_> = rounds.chunks(rounds.len().div_ceil(2)).collect();
     let refused = splitbrain_host::linux::threads::map_concurrently(&halves, |half| {
         half.iter().map(|round| run_round(&corpus, *round)).sum::<usize>()
     });

@@ -448,11 +448,11 @@ fn search_stores_only_the_run_of_a_finding() {
     let outcome = bench.verdicts("lease-server");
     assert_eq!(outcome["validity"], "invalid");
     assert_eq!(outcome["run"], bench.latest("lease-server").display().to_string());
-    let mut folders = Vec::from_iter(
-        std::fs::read_dir(bench.store())
-            .unwrap()
-            .map(|entry| entry.unwrap().file_name()),
-    );
+    let mut folders: Vec<_> = std::fs::read_dir(bench.store())
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .into_iter()
+        .collect();
     folders.sort();
     assert_eq!(folders, ["corpus", "lease-server", "searches"]);
     nothing_is_left(bench.dir.path());

@@ -26,7 +26,7 @@ while not time.sleep(0.2):
         open("sent", "w").close()
 "#;
     let ran = run(&Bench::new(), "redis", source, "").exits(3);
-    let text = Vec::from_iter(ran.out.split_whitespace()).join(" ");
+    let text = ran.out.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(text.contains("use redis:// instead of rediss://"), "{text}");
 }
 

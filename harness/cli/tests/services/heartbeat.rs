@@ -91,10 +91,13 @@ fn a_watch_shows_the_locks_between_two_heartbeats() {
              [deploy.candidate]\ncommand = '/usr/bin/python3 app {server}'\nfiles = ['app']\nobserve.elected = 'won'"
         );
         let events = run(SHORT_LOCKS, &plan, 0).history("candidate").events;
-        let grants = Vec::from_iter(events.iter().filter_map(|event| match &event.body {
-            Body::Lock(_, lock) if lock.change == LockChange::Granted => Some(lock.key),
-            _ => None,
-        }));
+        let grants: Vec<_> = events
+            .iter()
+            .filter_map(|event| match &event.body {
+                Body::Lock(_, lock) if lock.change == LockChange::Granted => Some(lock.key),
+                _ => None,
+            })
+            .collect();
         assert_eq!(grants, ["/lock0", "/lock1", "/lock2"], "{server}");
     }
 }

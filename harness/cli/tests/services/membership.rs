@@ -59,7 +59,7 @@ fn a_kafka_controller_is_added_after_its_start() {
             }
             _ => None,
         });
-    let mut steps = Vec::from_iter(steps);
+    let mut steps: Vec<_> = steps.collect();
     steps.dedup();
     assert_eq!(steps, ["remove", "start", "add"]);
     assert!(elections(&history) >= 2);
@@ -74,12 +74,16 @@ fn each_server_is_upgraded() {
     bench.run(&format!("run --system nats {flags}")).exits(0);
     let history = bench.history("nats");
     let steps = history.events.iter().filter_map(Event::completed_reconfiguration);
-    let steps = Vec::from_iter(steps.map(|(_, step)| step));
+    let steps: Vec<_> = steps.map(|(_, step)| step).collect();
     assert_eq!(steps, [Reconfiguration::Upgrade, Reconfiguration::Await].repeat(3));
     assert!(history.header.versions["nats-server"].contains("2.12.3"));
     for host in ["n1", "n2", "n3"] {
         let log = std::fs::read_to_string(bench.latest("nats").join(format!("logs/{host}-observer.log"))).unwrap();
-        let versions = Vec::from_iter(log.lines().filter(|line| line.contains("Version:")));
+        let versions: Vec<_> = log
+            .lines()
+            .filter(|line| line.contains("Version:"))
+            .into_iter()
+            .collect();
         assert!(
             !versions[0].ends_with("2.12.3") && versions[1].ends_with("2.12.3"),
             "{versions:?}"

@@ -189,10 +189,10 @@ fn a_pause_reaches_every_process_of_a_pipeline() {
     let (bench, ran) = run("", "'pause'", deploy);
     ran.exits(0);
     let log = std::fs::read_to_string(bench.latest("candidate").join("logs/c1-candidate.log")).unwrap();
-    let times = Vec::from_iter(
-        log.lines()
-            .filter_map(|line| line.strip_prefix("tick ")?.parse::<u64>().ok()),
-    );
+    let times: Vec<_> = log
+        .lines()
+        .filter_map(|line| line.strip_prefix("tick ")?.parse::<u64>().ok())
+        .collect();
     assert!(times.windows(2).any(|pair| pair[1] >= pair[0] + 4), "{times:?}");
 }
 

@@ -84,7 +84,11 @@ fn each_call_can_fail_once() {
         let bench = counter(&format!("{{ {point} }}"), "");
         bench.run("run plan.toml --seed 1").exits(0);
         let log = log(&bench);
-        let failures = Vec::from_iter(log.lines().filter(|line| line.starts_with("failed")));
+        let failures: Vec<_> = log
+            .lines()
+            .filter(|line| line.starts_with("failed"))
+            .into_iter()
+            .collect();
         assert_eq!(failures, [format!("failed {error}")], "{point}");
     }
 }
@@ -97,7 +101,7 @@ fn recorded_calls_are_in_the_log_and_name_points() {
     std::fs::write(&plan, std::fs::read_to_string(&plan).unwrap() + recording).unwrap();
     bench.run("run plan.toml --seed 1").exits(0);
     let calls = splitbrain_host::logs::read_recorded_calls(&bench.latest("candidate"), &["c1".parse().unwrap()]);
-    let calls = Vec::from_iter(calls.iter().map(|(.., point)| point.describe_call()));
+    let calls: Vec<_> = calls.iter().map(|(.., point)| point.describe_call()).collect();
     let round = [
         "write of ./draft",
         "sync of ./draft",
@@ -169,7 +173,10 @@ fn fatal_lines_are_grouped_by_their_signature() {
     bench.run("run plan.toml --fail-on hazard").exits(1);
     let verdicts = bench.verdicts("candidate");
     let found = verdict(&verdicts, "fatal-lines")["anomalies"].as_array().unwrap();
-    let mut hosts = Vec::from_iter(found.iter().map(|anomaly| anomaly["hosts"].as_array().unwrap().len()));
+    let mut hosts: Vec<_> = found
+        .iter()
+        .map(|anomaly| anomaly["hosts"].as_array().unwrap().len())
+        .collect();
     hosts.sort();
     assert_eq!(hosts, [1, 3], "{found:#?}");
     let summary = verdict(&verdicts, "fatal-lines")["summary"].as_str().unwrap();

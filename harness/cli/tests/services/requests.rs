@@ -18,10 +18,10 @@ fn answers(servers: &str, keys: &str, ask: &str) -> Vec<String> {
     let history = serde_json::to_string(&bench.history("candidate").events).unwrap();
     assert!(history.contains(" requests have failed"), "the fault was not verified");
     let log = std::fs::read_to_string(run.join("logs/c1-candidate.log")).unwrap();
-    let mut answers = Vec::from_iter(
-        log.lines()
-            .filter_map(|line| Some(line.strip_prefix("answer ")?.to_string())),
-    );
+    let mut answers: Vec<_> = log
+        .lines()
+        .filter_map(|line| Some(line.strip_prefix("answer ")?.to_string()))
+        .collect();
     answers.dedup();
     answers
 }

@@ -40,7 +40,7 @@ fn run(deploy: &str, arguments: &str, target: &str, code: i32) -> (String, Strin
     assert_eq!(logs.lines().find(|line| line.starts_with("gone")), None, "{}", ran.err);
     let ran = ran.exits(code);
     let output = ran.err + &ran.out;
-    (Vec::from_iter(output.split_whitespace()).join(" "), logs)
+    (output.split_whitespace().collect::<Vec<_>>().join(" "), logs)
 }
 
 #[track_caller]

@@ -18,7 +18,10 @@ fn the_schemas_accept_the_files_of_runs_and_reject_other_keys() {
             .unwrap()
             .map(Result::unwrap)
     };
-    let plans = Vec::from_iter(["nemesis/plans", "workloads/examples"].into_iter().flat_map(plans));
+    let plans: Vec<_> = ["nemesis/plans", "workloads/examples"]
+        .into_iter()
+        .flat_map(plans)
+        .collect();
     validate("plan", &plans).exits(0);
     for flags in [
         "--faults partition,kill,pause,packet,clock,disk,membership,resign --every 1s",

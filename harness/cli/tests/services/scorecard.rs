@@ -38,7 +38,7 @@ fn each_row_has_its_own_finding_and_the_baseline_knows_it_by_scenario() {
                  lock-server-returns-errors";
     let ran = bench.run(&format!("{search} {names} --summary summary.md -v")).exits(1);
     let found = rows(&bench).split_off(1);
-    let results = Vec::from_iter(found.iter().map(|row| row["result"].as_str().unwrap()));
+    let results: Vec<_> = found.iter().map(|row| row["result"].as_str().unwrap()).collect();
     assert_eq!(
         results,
         ["violation", "survived", "not-run", "not-run", "violation"],
@@ -139,7 +139,7 @@ fn the_failed_rows_run_again_after_a_fix_and_their_cause_is_gone() {
     )
     .unwrap();
     let after = bench.run("search plan.toml --failed").exits(0).out;
-    let names = Vec::from_iter(rows(&bench).iter().map(|row| row["scenario"].clone()));
+    let names: Vec<_> = rows(&bench).iter().map(|row| row["scenario"].clone()).collect();
     assert!(
         names == ["no-fault", "leader-is-isolated"] && after.contains("seed 7"),
         "{after}"

@@ -33,7 +33,7 @@ fn each_fault_acts_in_the_time_of_the_system() {
         Body::Speed(host, report) => report.proof.map(|_| host),
         _ => None,
     });
-    assert_eq!(BTreeSet::from_iter(proven).len(), 3);
+    assert_eq!(proven.collect::<BTreeSet<_>>().len(), 3);
 }
 
 #[test]
@@ -49,10 +49,13 @@ fn a_fault_waits_for_a_job_at_real_speed() {
     bench.run("run plan.toml --seed 1 --speed 10").exits(0);
     let events = bench.history("candidate").events;
     let fault = events.iter().position(|it| matches!(it.body, Body::Fault(_))).unwrap();
-    let speeds = Vec::from_iter(events[..fault].iter().filter_map(|event| match &event.body {
-        Body::Speed(_, report) => Some(report.factor),
-        _ => None,
-    }));
+    let speeds: Vec<_> = events[..fault]
+        .iter()
+        .filter_map(|event| match &event.body {
+            Body::Speed(_, report) => Some(report.factor),
+            _ => None,
+        })
+        .collect();
     assert!(speeds.contains(&10) && speeds.last() == Some(&1), "{speeds:?}");
 }
 

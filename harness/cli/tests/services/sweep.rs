@@ -22,7 +22,12 @@ fn a_sweep_finds_the_only_bad_point_and_stores_its_plan() {
     let swept: Value = serde_json::from_str(&bench.run("sweep plan.toml --jobs 3 --json").exits(1).out).unwrap();
     let result = |point: &Value| json!([point["description"], point["status"], point["validity"] == "invalid"]);
     assert_eq!(
-        Value::from_iter(swept["points"].as_array().unwrap().iter().map(result)),
+        swept["points"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(result)
+            .collect::<Value>(),
         json!([
             ["survivor: before rename of ./vote", "covered", false],
             ["survivor: after rename of ./vote", "covered", false],

@@ -61,12 +61,15 @@ fn a_deployment_waits_for_each_exit_and_no_longer() {
     let bench = pair(4, "grace = '10m'");
     bench.run("run plan.toml --scenario rolling-deployment").exits(0);
     let events = bench.history("pair").events;
-    let steps = Vec::from_iter(events.iter().filter_map(|event| match (&event.body, event.kind) {
-        (Body::Fault(_), Kind::Invoke) => Some("signal"),
-        (Body::Exited { .. }, _) => Some("exit"),
-        (Body::Heal(step), Kind::Ok) if matches!(step.action, Action::Start { .. }) => Some("start"),
-        _ => None,
-    }));
+    let steps: Vec<_> = events
+        .iter()
+        .filter_map(|event| match (&event.body, event.kind) {
+            (Body::Fault(_), Kind::Invoke) => Some("signal"),
+            (Body::Exited { .. }, _) => Some("exit"),
+            (Body::Heal(step), Kind::Ok) if matches!(step.action, Action::Start { .. }) => Some("start"),
+            _ => None,
+        })
+        .collect();
     assert_eq!(steps, ["signal", "exit", "start"].repeat(2));
     assert!(
         events

@@ -100,7 +100,12 @@ fn init_starts_again_for_a_tool_that_exits_and_a_run_names_its_shape() {
     // The replicas exit during the setup of the run, or directly after it.
     let ran = bench.run("run plan.toml --faults none --time-limit 2s -o recovery=2s");
     assert!(matches!(ran.code, Some(3 | 4)), "{}{}", ran.out, ran.err);
-    let words = Vec::from_iter(ran.out.split_whitespace().chain(ran.err.split_whitespace())).join(" ");
+    let words = ran
+        .out
+        .split_whitespace()
+        .chain(ran.err.split_whitespace())
+        .collect::<Vec<_>>()
+        .join(" ");
     assert!(words.contains("set shape = \"once\""), "{words}");
 }
 

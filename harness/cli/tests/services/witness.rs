@@ -40,12 +40,11 @@ fn first_end(bench: &Bench, key: &str) -> LockChange {
         _ => None,
     });
     let mut elected: Vec<Name> = elected.collect();
-    let mut holders = Vec::from_iter(
-        locks
-            .iter()
-            .filter(|lock| lock.key == key)
-            .filter_map(|lock| lock.holder),
-    );
+    let mut holders: Vec<_> = locks
+        .iter()
+        .filter(|lock| lock.key == key)
+        .filter_map(|lock| lock.holder)
+        .collect();
     holders.dedup();
     elected.dedup();
     assert_eq!(holders, elected, "{locks:?}");

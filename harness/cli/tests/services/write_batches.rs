@@ -70,14 +70,18 @@ fn compare(server: &str, client: &str, ways: &[(&str, &str)]) {
     assert!(out.contains("job-rows-2"), "{out}");
     let log = std::fs::read_to_string(bench.latest("candidate").join("logs/c1-candidate.log")).unwrap();
     let history = bench.history("candidate");
-    let writes = Vec::from_iter(history.events.iter().filter_map(|event| match &event.body {
-        Body::Wrote(_, write) => Some((write.job?, write.outcome)),
-        _ => None,
-    }));
+    let writes: Vec<_> = history
+        .events
+        .iter()
+        .filter_map(|event| match &event.body {
+            Body::Wrote(_, write) => Some((write.job?, write.outcome)),
+            _ => None,
+        })
+        .collect();
     for (way, expected) in ways {
         let mut letters = String::new();
         for job in [1, 2, 3].map(|number| format!("job-{way}-{number}")) {
-            let outcomes = Vec::from_iter(writes.iter().filter(|it| it.0 == job).map(|it| it.1));
+            let outcomes: Vec<_> = writes.iter().filter(|it| it.0 == job).map(|it| it.1).collect();
             let count = |outcome| outcomes.iter().filter(|it| **it == outcome).count();
             let (_, rest) = log.split_once(&format!("stored {job} ")).expect(&log);
             let accepted = count(WriteOutcome::Ok);

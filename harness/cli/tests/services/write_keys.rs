@@ -58,7 +58,7 @@ fn only_the_first_of_two_conditional_writes_is_accepted() {
                 _ => None,
             });
             assert_eq!(
-                Vec::from_iter(outcomes),
+                outcomes.collect::<Vec<_>>(),
                 [WriteOutcome::Ok, WriteOutcome::Fail],
                 "{server} {job}"
             );

@@ -81,7 +81,11 @@ fn compare(protocol: &str, keys: &str, server: &str, dump: &str) {
 fn check(client: &str, seen: &BTreeMap<(u64, &str), BTreeSet<WriteOutcome>>, stored: &BTreeSet<(u64, &str)>) {
     // The clients go on writing while the dump runs, and while the run ends.
     let (last_round, _) = *stored.last().min(seen.keys().next_back()).expect(client);
-    let jobs = BTreeSet::from_iter(seen.keys().chain(stored).filter(|(round, _)| *round < last_round));
+    let jobs: BTreeSet<_> = seen
+        .keys()
+        .chain(stored)
+        .filter(|(round, _)| *round < last_round)
+        .collect();
     let mut ways = BTreeMap::<_, [usize; 3]>::new();
     for job in jobs {
         let outcomes = seen

@@ -19,7 +19,10 @@ fn freeze(plan: &str, removed: &[&str]) -> (Bench, Ran) {
     let lines = plan
         .lines()
         .filter(|line| !removed.iter().any(|key| line.starts_with(key)));
-    run(&Vec::from_iter(lines).join("\n"), "--scenario leader-freezes")
+    run(
+        &lines.into_iter().collect::<Vec<_>>().join("\n"),
+        "--scenario leader-freezes",
+    )
 }
 
 #[test]

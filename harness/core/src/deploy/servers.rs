@@ -35,7 +35,9 @@ impl Deploy {
             let count = entry.split_once(':').and_then(|(_, count)| count.parse::<u8>().ok());
             let default = if SINGLE.contains(&name.as_str()) { 1 } else { 3 };
             let end = next + usize::from(count.unwrap_or(default).max(1));
-            let mut hosts = Vec::from_iter((next..end).map(|number| Name::from_prefix_and_number("s", number)));
+            let mut hosts: Vec<_> = (next..end)
+                .map(|number| Name::from_prefix_and_number("s", number))
+                .collect();
             hosts.extend((name == "kubernetes").then(|| Name::resembling("etcd", None)));
             kinds.push(ServerKind { name, hosts });
             next = end;
@@ -57,7 +59,10 @@ impl Deploy {
 
     /// Returns the name of each kind of built-in servers, with the host that it resolves to.
     pub fn server_aliases(&self) -> Vec<(String, Name)> {
-        Vec::from_iter(self.listed_servers().into_iter().map(|kind| (kind.name, kind.hosts[0])))
+        self.listed_servers()
+            .into_iter()
+            .map(|kind| (kind.name, kind.hosts[0]))
+            .collect()
     }
 
     /// Returns the first of the built-in servers with this name.

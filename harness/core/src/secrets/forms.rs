@@ -14,7 +14,7 @@ const SYNTAX: &str = "\\%&#;{}+ ";
 
 /// Returns the texts that stand for `secret` in base64 and in hexadecimal.
 pub(super) fn encodings(secret: &[u8]) -> Vec<String> {
-    let hex = String::from_iter(secret.iter().map(|byte| format!("{byte:02x}")));
+    let hex: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let mut all = vec![hex.to_ascii_uppercase(), hex];
     for preceding in 0..3 {
         let text = base64(secret, preceding);

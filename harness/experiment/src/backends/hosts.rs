@@ -43,8 +43,9 @@ impl RunStartInput<'_> {
     /// versions are included.
     fn requirements(&self) -> Requirements {
         let mut all = self.system.requirements(self.plan);
-        let mut upgraded =
-            Vec::from_iter((self.upgraded_plan().iter()).flat_map(|plan| self.system.requirements(plan).programs));
+        let mut upgraded: Vec<_> = (self.upgraded_plan().iter())
+            .flat_map(|plan| self.system.requirements(plan).programs)
+            .collect();
         upgraded.retain(|program| !all.programs.contains(program));
         all.programs.extend(upgraded);
         all
@@ -109,7 +110,7 @@ impl RunStartInput<'_> {
                     findings
                         .versions
                         .into_iter()
-                        .map(|(name, all)| (name, Vec::from_iter(all).join(", "))),
+                        .map(|(name, all)| (name, all.into_iter().collect::<Vec<_>>().join(", "))),
                 );
             }
             Err(why) if problems.is_empty() => {
@@ -256,12 +257,11 @@ fn local_mounts(plan: &Plan, requirements: &Requirements) -> anyhow::Result<Vec<
     if plan.hosts.isolation == Isolation::Off {
         return Ok(Vec::new());
     }
-    let mut mounts = Vec::from_iter(
-        requirements
-            .programs
-            .iter()
-            .flat_map(|(_, program)| mounts_for_program(&program.path)),
-    );
+    let mut mounts: Vec<_> = requirements
+        .programs
+        .iter()
+        .flat_map(|(_, program)| mounts_for_program(&program.path))
+        .collect();
     for command in plan.deploy.commands() {
         mounts.extend(mounts_for_shell_command(command));
     }

@@ -47,7 +47,11 @@ pub(super) fn prepare(
         return Ok(None);
     };
     let is_own = |role| role == HostRole::Candidate || (role == HostRole::Server && plan.deploy.server.is_some());
-    let hosts = Vec::from_iter(hosts.iter().filter(|host| is_own(host.role)).map(|host| host.name));
+    let hosts: Vec<_> = hosts
+        .iter()
+        .filter(|host| is_own(host.role))
+        .map(|host| host.name)
+        .collect();
     for (name, content) in Trust::OnlyRun.files(&settings).map_err(failure)? {
         let file = HostFile {
             name,

@@ -24,7 +24,7 @@ pub fn violation(guarantee: Guarantee, title: impl Into<String>, evidence: &[&Ev
     let mut evidence = evidence.to_vec();
     evidence.sort_by_key(|event| event.index);
     evidence.dedup_by_key(|event| event.index);
-    let hosts = BTreeSet::from_iter(evidence.iter().filter_map(|event| event.body.host()));
+    let hosts: BTreeSet<_> = evidence.iter().filter_map(|event| event.body.host()).collect();
     Anomaly {
         severity: Severity::Violation,
         guarantee,

@@ -90,7 +90,7 @@ impl Registry {
             return Ok(create());
         }
         splitbrain_systems::find_system(name).ok_or_else(|| {
-            let names = Vec::from_iter(self.systems().iter().map(|system| system.manifest().name));
+            let names: Vec<_> = self.systems().iter().map(|system| system.manifest().name).collect();
             let similar = names.iter().map(|known| (strsim::jaro(known, name), known));
             let nearest = similar
                 .filter(|(score, _)| *score > 0.8)

@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn each_run_belongs_to_one_shard() {
         let shards = [1, 2, 3].map(|number| Shard { number, count: 3 });
-        let runs = shards.map(|shard| Vec::from_iter((0..5).filter(|index| shard.contains(*index))));
+        let runs = shards.map(|shard| (0..5).filter(|index| shard.contains(*index)).collect::<Vec<_>>());
         assert_eq!(runs, [vec![0, 3], vec![1, 4], vec![2]]);
         assert_eq!(shards.map(|shard| shard.assigned_run_count(5)), [2, 2, 1]);
     }

@@ -133,12 +133,14 @@ fn set_command(program: &mut DeployedProgram, words: &[String]) {
     };
     let words = match words {
         [] => return,
-        [code] => Vec::from_iter(code.split(' ').map(|word| upload(word).unwrap_or_else(|| word.into()))),
-        _ => Vec::from_iter(
-            words
-                .iter()
-                .map(|word| shell_quote(&upload(word).unwrap_or_else(|| word.clone()))),
-        ),
+        [code] => code
+            .split(' ')
+            .map(|word| upload(word).unwrap_or_else(|| word.into()))
+            .collect::<Vec<_>>(),
+        _ => words
+            .iter()
+            .map(|word| shell_quote(&upload(word).unwrap_or_else(|| word.clone())))
+            .collect::<Vec<_>>(),
     };
     program.command = words.join(" ");
 }

@@ -54,7 +54,7 @@ impl Discovery {
     fn new(finding: Finding, surveyed: &Plan) -> Discovery {
         let containers = &surveyed.compose.containers;
         let members = containers.iter().filter(|it| finding.hosts.contains(&it.host));
-        let mut services = Vec::from_iter(members.map(|container| container.service.as_str()));
+        let mut services: Vec<_> = members.map(|container| container.service.as_str()).collect();
         services.dedup();
         let has_others = containers.len() > finding.hosts.len();
         Discovery {

@@ -20,7 +20,7 @@ pub(super) fn of_survey(draft: &Plan) -> Option<Vec<String>> {
 pub(super) fn names_in(events: &[Event]) -> BTreeSet<String> {
     let label = |label: &str| if is_outside_name(label) { label } else { "*" }.to_string();
     let name = |event: &Event| match &event.body {
-        Body::Resolved { name, .. } => match Vec::from_iter(name.split('.').map(label)).join(".") {
+        Body::Resolved { name, .. } => match name.split('.').map(label).collect::<Vec<_>>().join(".") {
             name if name == "*" => Some(ALL_NAMES.into()),
             name => Some(name),
         },
@@ -38,6 +38,6 @@ pub(super) fn of_plan(draft: &Plan, asked: &BTreeSet<String>) -> Option<Vec<Stri
 
 /// Lists the names, if there are any.
 pub(super) fn describe(asked: &BTreeSet<String>) -> Option<String> {
-    let names = Vec::from_iter(asked.iter().map(String::as_str)).join(", ");
+    let names = asked.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
     (!asked.is_empty()).then(|| format!("a stand-in has played {names}; [deploy.answers] sets its answers"))
 }

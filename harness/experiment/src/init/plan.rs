@@ -108,7 +108,7 @@ fn completed(drafted: Observe, mut found: Observe) -> Observe {
         };
     }
     let tables = [found, drafted].map(|it| toml::Table::try_from(it).expect("serialization to TOML cannot fail"));
-    let keys = toml::Table::from_iter(tables.into_iter().flatten());
+    let keys: toml::Table = tables.into_iter().flatten().collect();
     keys.try_into().expect("both tables have this type")
 }
 

@@ -231,7 +231,7 @@ impl<'a> Runs<'a> {
         let mut experiment = harness.prepare(&paced, RunOptions::default())?;
         experiment.orders = Some(orders.clone());
         let hosts = &experiment.header().hosts;
-        let servers = Vec::from_iter(hosts.iter().filter(|host| !host.accepts_operations));
+        let servers: Vec<_> = hosts.iter().filter(|host| !host.accepts_operations).collect();
         let probes = plan.deploy.judged_signal().and_then(|signal| signal.probes.clone());
         let invalid = |why| Error::usage_error(format!("invalid probes: {why}"));
         let setting = Setting {

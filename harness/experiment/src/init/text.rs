@@ -249,7 +249,7 @@ impl Discovery {
     /// Says what the service has shown, and what the user can add.
     fn attempts(&self) -> Vec<String> {
         let finding = &self.finding;
-        let mut lines = Vec::from_iter(finding.obstacle.clone());
+        let mut lines: Vec<_> = finding.obstacle.clone().into_iter().collect();
         lines.push(String::from(
             match (finding.hosts.is_empty(), finding.dropped.is_empty()) {
                 (true, _) => {
@@ -325,7 +325,7 @@ fn take_table(table: &mut Table, key: &str) -> Table {
 }
 
 fn in_order(table: &Table) -> Vec<(&String, &Value)> {
-    let mut all = Vec::from_iter(table);
+    let mut all: Vec<_> = table.into_iter().collect();
     all.sort_by_key(|(key, _)| {
         SIGNAL_KEYS
             .iter()

@@ -224,7 +224,7 @@ impl<'a> Transcript<'a> {
             return;
         };
         act(&mut process.observer);
-        for mut what in Vec::from_iter(std::iter::from_fn(|| process.observer.take_event())) {
+        for mut what in std::iter::from_fn(|| process.observer.take_event()).collect::<Vec<_>>() {
             if let UnsolicitedEvent::Job { key, .. } | UnsolicitedEvent::JobFinished { key } = &mut what
                 && key.is_empty()
             {
@@ -288,7 +288,7 @@ impl<'a> Transcript<'a> {
         let matches = self.writes[pattern].captures_iter(&request.line).map(|found| {
             WriteEvent::GROUPS.map(|group| Some(found.name(group)?.as_str().to_string()).filter(|it| !it.is_empty()))
         });
-        for [key, job, token] in BTreeSet::from_iter(matches) {
+        for [key, job, token] in matches.collect::<BTreeSet<_>>() {
             let write = WriteEvent {
                 undecided: false,
                 kind: request.kind.clone(),

@@ -165,14 +165,14 @@ struct Replica {
 
 /// Returns the services of the candidates. The list is empty if the servers elect among themselves.
 fn candidate_services(plan: &Plan, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
-    let known = Vec::from_iter(services.keys().copied());
+    let known: Vec<_> = services.keys().copied().into_iter().collect();
     let Some(named) = &plan.compose.candidates else {
         let replicated = services
             .iter()
             .filter(|(_, count)| **count > 1 && plan.deploy.has_candidates());
         return Ok(replicated.map(|(name, _)| (*name).to_string()).collect());
     };
-    let named = Vec::from_iter(named.split(',').map(|name| name.trim().to_string()));
+    let named: Vec<_> = named.split(',').map(|name| name.trim().to_string()).collect();
     match named.iter().find(|name| !known.contains(&name.as_str())) {
         Some(name) => Err(Error::usage_error(format!(
             "unknown service '{name}' in [compose]: expected {}",
@@ -239,11 +239,10 @@ pub fn check(plan: &Plan) -> Result<(), String> {
 
 fn obstacle_to_attaching(plan: &Plan) -> Option<String> {
     let names = |is_wanted: &dyn Fn(&FaultKind) -> bool| {
-        Vec::from_iter(
-            FaultKind::families()
-                .filter(|kind| is_wanted(kind))
-                .map(|kind| kind.name()),
-        )
+        FaultKind::families()
+            .filter(|kind| is_wanted(kind))
+            .map(|kind| kind.name())
+            .collect::<Vec<_>>()
     };
     let works_in_pods = |kind: &FaultKind| host_support(*kind).in_attached_pods;
     let needs_own_copy = |kind: &FaultKind| !host_support(*kind).in_attached_containers;

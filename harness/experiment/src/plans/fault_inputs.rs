@@ -73,14 +73,18 @@ pub fn fault_trigger_log_patterns(plan: &Plan, system: &dyn System) -> Result<Ve
 /// these processes get a filter. A built-in candidate is the only process of its host.
 pub fn with_point_calls(plan: &Plan, mut processes: Vec<ProcessSpec>) -> Vec<ProcessSpec> {
     let variable = |name: &str, calls: &[Call]| {
-        let names = Vec::from_iter(calls.iter().map(|call| call.name()));
+        let names: Vec<_> = calls.iter().map(|call| call.name()).collect();
         (!names.is_empty()).then(|| (name.to_string(), names.join(",")))
     };
     let variables = [
-        variable(CALLS_VARIABLE, &Vec::from_iter(plan.point_calls())),
+        variable(CALLS_VARIABLE, &plan.point_calls().into_iter().collect::<Vec<_>>()),
         variable(RECORDED_CALLS_VARIABLE, &plan.hosts.record_calls),
     ];
-    let tested = Vec::from_iter(processes.iter().filter(|spec| spec.is_under_test).map(|spec| spec.host));
+    let tested: Vec<_> = processes
+        .iter()
+        .filter(|spec| spec.is_under_test)
+        .map(|spec| spec.host)
+        .collect();
     for spec in &mut processes {
         if spec.is_under_test || !tested.contains(&spec.host) {
             spec.env.extend(variables.iter().flatten().cloned());
@@ -123,7 +127,11 @@ pub fn obstacle_to_standby_check(plan: &Plan, system: &dyn System) -> Option<&'s
 }
 
 fn check_trigger(trigger: Trigger, plan: &Plan, system: &dyn System) -> Result<(), String> {
-    let known = Vec::from_iter(system.triggers(plan).into_iter().map(|(trigger, _)| trigger.name()));
+    let known: Vec<_> = system
+        .triggers(plan)
+        .into_iter()
+        .map(|(trigger, _)| trigger.name())
+        .collect();
     let event = trigger.name();
     let system = &plan.system;
     let list = known.join(", ");

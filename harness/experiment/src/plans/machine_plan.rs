@@ -39,7 +39,11 @@ fn observe_virtual_address(deploy: &mut Deploy) {
         false => (HostRole::Server, deploy.server.as_mut()),
     };
     let judged = deploy.targets.iter().filter(|target| target.role == role);
-    let addresses = Vec::from_iter(BTreeSet::from_iter(judged.map(|target| target.virtual_address)));
+    let addresses: Vec<_> = judged
+        .map(|target| target.virtual_address)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
     let has_lines = |it: &&mut Observe| it.elected.as_ref().is_some_and(|line| !has_key_group(line));
     let observe = program.and_then(|it| it.observe.as_mut()).filter(has_lines);
     if let (Some(observe), [address @ Some(_)]) = (observe, &addresses[..])
@@ -151,5 +155,5 @@ fn check_unit(unit: &str) -> Result<(), String> {
 pub fn process_names(plan: &Plan, is_selected: impl Fn(splitbrain_core::Name) -> bool) -> Vec<String> {
     let targets = plan.deploy.targets.iter().filter(|target| is_selected(target.host));
     let units = targets.flat_map(|target| &target.units);
-    Vec::from_iter(units.map(|unit| process_of_unit(unit).to_string()))
+    units.map(|unit| process_of_unit(unit).to_string()).collect()
 }

@@ -16,7 +16,12 @@ pub struct NamedPlan {
 impl NamedPlan {
     /// Returns the first sentence of the comment at the start of the file.
     pub fn summary(&self) -> String {
-        let comment = Vec::from_iter(self.text.lines().map_while(|line| line.strip_prefix("# "))).join(" ");
+        let comment = self
+            .text
+            .lines()
+            .map_while(|line| line.strip_prefix("# "))
+            .collect::<Vec<_>>()
+            .join(" ");
         let sentence = comment.split(". ").next().unwrap_or_default();
         sentence.trim_end_matches('.').to_string()
     }
@@ -34,6 +39,6 @@ pub(crate) fn hint(path: &Path) -> String {
     if name.contains(['/', '.']) || path.exists() {
         return String::new();
     }
-    let names = Vec::from_iter(NAMED_PLANS.iter().map(|plan| plan.name)).join(", ");
+    let names = NAMED_PLANS.iter().map(|plan| plan.name).collect::<Vec<_>>().join(", ");
     format!("\n  unknown plan name '{name}': expected one of {names}")
 }

@@ -77,11 +77,11 @@ pub fn parse(text: &str) -> Result<(Written, Plan), String> {
     }
     if let Some(faults) = root.get_mut("faults").filter(|faults| !faults.get_ref().is_table()) {
         let kinds = (Spanned::new(faults.span(), "kinds".into()), faults.clone());
-        *faults.get_mut() = DeValue::Table(DeTable::from_iter([kinds]));
+        *faults.get_mut() = DeValue::Table([kinds].into_iter().collect::<DeTable>());
     }
     for (paths, rewrite) in REWRITES {
         for path in paths {
-            let path = Vec::from_iter(path.split('.'));
+            let path: Vec<_> = path.split('.').collect();
             root.get_mut(path[0])
                 .into_iter()
                 .for_each(|value| visit(value, &path[1..], rewrite));
@@ -199,7 +199,7 @@ fn to_string(value: &mut Value) {
 fn with_lower_case_keys(value: &mut Value) {
     if let DeValue::Table(table) = value.get_mut() {
         let lower = |key: &Spanned<DeString>| Spanned::new(key.span(), key.get_ref().to_ascii_lowercase().into());
-        let lowered = DeTable::from_iter(table.iter().map(|(key, value)| (lower(key), value.clone())));
+        let lowered: DeTable = table.iter().map(|(key, value)| (lower(key), value.clone())).collect();
         // Two spellings of one key stay as they are, so that the error names one of them.
         if lowered.len() == table.len() {
             *table = lowered;

@@ -35,7 +35,7 @@ pub fn entries(plan: &Plan) -> Vec<PathBuf> {
     };
     let folders = plan.deploy.programs().flat_map(|program| &program.folder);
     let listed = folders.filter_map(|it| std::fs::read_dir(it).ok()).flatten();
-    let mut entries = Vec::from_iter(listed.flatten().map(|entry| entry.path()).filter(is_wanted));
+    let mut entries: Vec<_> = listed.flatten().map(|entry| entry.path()).filter(is_wanted).collect();
     entries.sort();
     entries.dedup();
     entries

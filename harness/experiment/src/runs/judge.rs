@@ -294,7 +294,7 @@ impl Run {
 
     /// Returns the exit code that `splitbrain run` has for this run.
     pub fn exit_code(&self, fail_on: &FailOn) -> u8 {
-        let results = Vec::from_iter(self.verdicts.iter().map(|verdict| verdict.validity));
+        let results: Vec<_> = self.verdicts.iter().map(|verdict| verdict.validity).collect();
         self.exit_code_for_results(fail_on, &results)
     }
 
@@ -384,7 +384,7 @@ impl Run {
             attachments.logs.add_votes(self.votes.iter().copied());
             if let Some(run) = &self.dir {
                 attachments.logs.marked_lines = self.marked_lines;
-                let hosts = Vec::from_iter(self.history.header.hosts.iter().map(|host| host.name));
+                let hosts: Vec<_> = self.history.header.hosts.iter().map(|host| host.name).collect();
                 let add = |host, process: &str, time, text: &str| {
                     if !text.starts_with(splitbrain_core::point::RECORDED_LINE) {
                         attachments.logs.add(host, process, time, text);

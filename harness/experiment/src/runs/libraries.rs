@@ -35,7 +35,9 @@ static PATTERNS: LazyLock<Vec<(&str, Regex)>> = LazyLock::new(|| {
             .build()
             .expect("a test compiles the patterns")
     };
-    Vec::from_iter(library_patterns().map(|(name, pattern)| (name, compile(pattern))))
+    library_patterns()
+        .map(|(name, pattern)| (name, compile(pattern)))
+        .collect::<Vec<_>>()
 });
 
 /// Adds the libraries of the candidates to the versions of a run.

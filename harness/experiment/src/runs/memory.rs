@@ -47,7 +47,7 @@ impl MemoryLimit {
             limits.extend(found.map(|bytes| limit(name, bytes, usable(bytes))));
         }
         for line in read("/proc/self/cgroup".as_ref()).lines() {
-            let (root, file, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
+            let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
                 [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
                 [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
                 _ => continue,

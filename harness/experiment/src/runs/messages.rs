@@ -34,13 +34,16 @@ impl Harness {
             Environment::Sim => {
                 let end = Nanos(u64::MAX);
                 let traced = traced_messages(&self.registry, protocol, &run.history, window, end, MAX_MESSAGES + 1)?;
-                Vec::from_iter(traced.map(|message| Message {
-                    content: describe(&message.bytes),
-                    from: message.from,
-                    to: message.to,
-                    sent: message.sent,
-                    arrived: message.arrived,
-                }))
+                traced
+                    .map(|message| Message {
+                        content: describe(&message.bytes),
+                        from: message.from,
+                        to: message.to,
+                        sent: message.sent,
+                        arrived: message.arrived,
+                    })
+                    .into_iter()
+                    .collect::<Vec<_>>()
             }
             _ => with_hosts!(captured(run, memory, window, &describe))?,
         };

@@ -102,7 +102,7 @@ fn check_declarations(plan: &Plan, system: &dyn System) -> Result<(), String> {
     for (trigger, line) in &plan.deploy.triggers {
         LogPattern::new(Condition::Event(*trigger), line).map_err(|why| format!("[deploy.triggers]: {why}"))?;
     }
-    let known = Vec::from_iter(system.manifest().options.iter().map(|(name, _)| *name));
+    let known: Vec<_> = system.manifest().options.iter().map(|(name, _)| *name).collect();
     let mut varied = plan
         .deploy
         .variations
@@ -126,7 +126,7 @@ pub(crate) fn process_names(plan: &Plan, system: &dyn System, host: Option<Name>
         None => hosts.iter().any(|spec| spec.name == name && spec.accepts_operations),
     };
     if plan.placement() == Placement::AttachedMachines {
-        return BTreeSet::from_iter(machine_plan::process_names(plan, is_selected));
+        return machine_plan::process_names(plan, is_selected).into_iter().collect();
     }
     let specs = system
         .process_specs(plan, 0, &ClusterLayout::example(&hosts))
@@ -157,7 +157,7 @@ fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String>
                 "target {target}: no such host with a server process: use host:NAME or leader"
             ));
         } else if !names.contains(process.as_str()) {
-            let names = Vec::from_iter(names).join(", ");
+            let names = names.into_iter().collect::<Vec<_>>().join(", ");
             return Err(format!(
                 "unknown process '{process}' in target {target}: expected one of {names}"
             ));
@@ -196,7 +196,11 @@ fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result
         if !is_able(system) {
             let mut systems = registry.systems();
             systems.retain(|system| is_able(system.as_ref()));
-            let names = Vec::from_iter(systems.iter().map(|system| system.manifest().name)).join(", ");
+            let names = systems
+                .iter()
+                .map(|system| system.manifest().name)
+                .collect::<Vec<_>>()
+                .join(", ");
             return Err(format!(
                 "{} does not support a {}: only {names} do",
                 plan.system,

@@ -160,7 +160,10 @@ impl Harness {
             write_plan(dir, &run.history.header),
             link_run(dir, &run.history.header.plan),
         ]);
-        Result::from_iter(results).map_err(Error::harness_error)
+        results
+            .into_iter()
+            .collect::<Result<_, _>>()
+            .map_err(Error::harness_error)
     }
 }
 

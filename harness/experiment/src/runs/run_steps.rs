@@ -61,7 +61,13 @@ impl RunSteps {
     }
 
     fn awaited_in_setup(&self) -> String {
-        match Vec::from_iter(self.unready.iter().map(|host| host.as_str())).join(", ") {
+        match self
+            .unready
+            .iter()
+            .map(|host| host.as_str())
+            .collect::<Vec<_>>()
+            .join(", ")
+        {
             hosts if hosts.is_empty() => self.goals[0].to_string(),
             hosts => format!("the start of {hosts}{}", self.cause),
         }

@@ -77,10 +77,15 @@ impl Baseline {
     /// name matches no anomaly of a run with this registry.
     pub fn unknown_names(&self, registry: &Registry) -> BTreeSet<String> {
         let mut problems = BTreeSet::new();
-        let checkers = BTreeSet::from_iter(self.anomaly.iter().map(|known| &known.checker));
+        let checkers: BTreeSet<_> = self.anomaly.iter().map(|known| &known.checker).collect();
         let errors = checkers.into_iter().map(|name| registry.validate_checker_name(name));
         problems.extend(errors.filter_map(|result| Some(result.err()?.message().to_string())));
-        for (name, mutant) in BTreeSet::from_iter(self.anomaly.iter().map(|known| (&known.system, &known.mutant))) {
+        for (name, mutant) in self
+            .anomaly
+            .iter()
+            .map(|known| (&known.system, &known.mutant))
+            .collect::<BTreeSet<_>>()
+        {
             problems.extend(match (registry.system(name), mutant) {
                 (Err(_), _) => Some(format!("unknown system '{name}': see `splitbrain list systems`")),
                 (Ok(system), Some(mutant)) if system.manifest().mutants.iter().all(|known| known.name != mutant) => {
@@ -104,7 +109,7 @@ impl Baseline {
     pub fn results(&self, run: &Run, ignored: &mut Vec<KnownAnomaly>) -> Vec<Validity> {
         let plan = &run.history.header.plan;
         let result = |verdict: &Verdict| {
-            let mut severities = Vec::from_iter(verdict.anomalies.iter().map(|anomaly| anomaly.severity));
+            let mut severities: Vec<_> = verdict.anomalies.iter().map(|anomaly| anomaly.severity).collect();
             severities.dedup();
             let is_known = |severity: &Severity| self.anomaly.contains(&KnownAnomaly::new(plan, verdict, *severity));
             let (known, new): (Vec<_>, Vec<_>) = severities.into_iter().partition(is_known);

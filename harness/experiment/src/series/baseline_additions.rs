@@ -73,7 +73,7 @@ impl Harness {
         if let Some(search) = crate::series::scorecard::read_search(path)? {
             let outcome = &search.outcome;
             let rows = search.scorecard.iter().flat_map(|card| &card.rows);
-            let in_rows = BTreeSet::from_iter(rows.flat_map(|row| &row.anomalies));
+            let in_rows: BTreeSet<_> = rows.flat_map(|row| &row.anomalies).collect();
             let groups = outcome.findings.iter().map(|finding| &finding.group);
             let anomalies = groups.filter(|it| !in_rows.contains(&it.kind.to_string())).map(|it| {
                 let entry = KnownAnomaly::of_kind(&outcome.system, &outcome.mutant, &it.kind.checker, it.kind.severity);

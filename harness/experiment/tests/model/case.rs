@@ -193,7 +193,11 @@ impl Case {
         use Shape::*;
         let dice = &mut Dice(seed);
         let shape = dice.pick(&[OneLeader, OneLeader, OneLeader, Keys, Holders, Jobs]);
-        let mistakes = Vec::from_iter(MISTAKES.iter().filter(|it| it.1.contains(&shape)).map(|it| it.0));
+        let mistakes: Vec<_> = MISTAKES
+            .iter()
+            .filter(|it| it.1.contains(&shape))
+            .map(|it| it.0)
+            .collect();
         let mistake = Some(dice.pick(&mistakes)).filter(|_| !dice.one_in(3));
         let lease = Nanos::secs(dice.pick(&[2, 3, 3, 5, 8]));
         let is_rare = dice.one_in(4);

@@ -32,7 +32,7 @@ impl Oracle<'_> {
         let mut ranges = Vec::new();
         for key in 0..self.case.keys() {
             let reigns = (0..self.case.replicas).map(|host| self.truth.spans(|it| it.leading[key] & 1 << host != 0));
-            let reigns = Vec::from_iter(reigns.flatten());
+            let reigns: Vec<_> = reigns.flatten().collect();
             let is_seen = |reign: &&Span| reign.length() > LAG;
             for begin in reigns
                 .iter()
@@ -121,7 +121,7 @@ impl Oracle<'_> {
     /// Returns the longest time from the start of a job to the next one, or to the end of the run.
     fn gap(&self, counts: impl Fn(&Done) -> bool) -> Nanos {
         let starts = self.truth.work.iter().filter(|it| counts(it)).map(|it| it.time);
-        let times = Vec::from_iter(starts.chain([self.truth.end]));
+        let times: Vec<_> = starts.chain([self.truth.end]).collect();
         times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 }

@@ -133,7 +133,10 @@ impl Oracle<'_> {
 
     pub fn harms_without_leader(&self) -> [(Harm, bool); 4] {
         let fault_free = self.truth.faults.first().copied().unwrap_or(self.truth.end);
-        let broken = Vec::from_iter(self.broken_turns(Nanos::millis(5)).filter(|it| self.is_reported(it)));
+        let broken: Vec<_> = self
+            .broken_turns(Nanos::millis(5))
+            .filter(|it| self.is_reported(it))
+            .collect();
         [
             (Harm::DoubleWork, !broken.is_empty()),
             (

@@ -174,7 +174,9 @@ fn verdicts_agree_with_the_truth() {
     let tally = std::thread::scope(|scope| {
         let explains = seeds.end - seeds.start == 1;
         let blocks = (0..threads as u64).map(|n| seeds.clone().filter(move |seed| seed / TWINS % threads as u64 == n));
-        let workers = Vec::from_iter(blocks.map(|seeds| scope.spawn(move || Tally::of(seeds, explains))));
+        let workers: Vec<_> = blocks
+            .map(|seeds| scope.spawn(move || Tally::of(seeds, explains)))
+            .collect();
         (workers.into_iter()).fold(Tally::default(), |all, worker| all.merge(worker.join().unwrap()))
     });
     for (line, seeds) in &tally.lines {

@@ -65,7 +65,8 @@ impl Oracle<'_> {
         let has_leaders = case.shape != Shape::Jobs;
         // A run must end at some time. What begins in its last moments, it cannot see.
         let is_in_time = |span: &Span| span.from + case.pace + LAG * 2 < truth.end;
-        let crowds = |set: fn(&State) -> [Replicas; 3]| Vec::from_iter(self.crowds(set).into_iter().filter(is_in_time));
+        let crowds =
+            |set: fn(&State) -> [Replicas; 3]| self.crowds(set).into_iter().filter(is_in_time).collect::<Vec<_>>();
         let double_work = crowds(|state| state.working);
         let is_proof = |span: Span| span.length() >= self.time_of_proof();
         let is_unexcused = |span: &Span| {
@@ -129,7 +130,9 @@ impl Oracle<'_> {
         };
         let is_crowded =
             |state: &State, key: usize| (set(state)[key] & state.running).count_ones() > self.case.holders();
-        Vec::from_iter((0..keys).flat_map(|key| self.truth.spans(|state| is_crowded(state, key))))
+        (0..keys)
+            .flat_map(|key| self.truth.spans(|state| is_crowded(state, key)))
+            .collect()
     }
 
     /// Returns the times in which no running replica is in the set of some key.

@@ -134,7 +134,9 @@ pub fn of_unrelated_fault(case: &Case, run: &Run, said: &Judgement) -> Option<Br
     let outline = |said: &Judgement| {
         let notable = said.verdicts.iter().filter(|it| it.validity != Validity::Valid);
         let verdicts = notable.map(|it| format!("{} {:?}", it.checker, it.validity));
-        BTreeSet::from_iter(verdicts.chain(said.cause_names().into_iter().map(String::from)))
+        verdicts
+            .chain(said.cause_names().into_iter().map(String::from))
+            .collect::<BTreeSet<_>>()
     };
     let with = outline(said);
     let without = outline(&plain);

@@ -148,7 +148,12 @@ impl Server {
     }
 
     fn end(&mut self, is_over: impl Fn(&Lock) -> bool, change: LockChange, agenda: &mut Agenda) -> usize {
-        let ended = Vec::from_iter(self.locks.iter().filter(|it| is_over(it.1)).map(|(id, it)| (*id, *it)));
+        let ended: Vec<_> = self
+            .locks
+            .iter()
+            .filter(|it| is_over(it.1))
+            .map(|(id, it)| (*id, *it))
+            .collect();
         for (id, lock) in &ended {
             self.locks.remove(id);
             self.show(*id, *lock, change, None, agenda);

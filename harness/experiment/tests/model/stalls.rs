@@ -30,7 +30,7 @@ fn slowness_explains_no_finding_that_counts_at_any_speed() {
     }
     assert!(misjudged > 0, "the stalls must harm correct programs");
     assert_eq!(
-        Vec::from_iter(shown),
+        shown.into_iter().collect::<Vec<_>>(),
         ["exclusive-work", "lock-expiry", "lock-owner", "recovery"]
     );
 }

@@ -171,9 +171,12 @@ fn partition(links: &[Link]) -> Option<String> {
     }
     let mut groups = BTreeMap::<Vec<Name>, Vec<Name>>::new();
     for (sender, cut) in receivers {
-        groups.entry(Vec::from_iter(cut)).or_default().push(sender);
+        groups
+            .entry(cut.into_iter().collect::<Vec<_>>())
+            .or_default()
+            .push(sender);
     }
-    let mut groups = Vec::from_iter(groups);
+    let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|(_, senders)| senders.len());
     match &groups[..] {
         [(to, from)] => Some(format!(
@@ -210,7 +213,7 @@ pub fn without_references(sentence: &str, evidence: &[u64]) -> (String, Vec<u64>
     let references = |text: &str| {
         let numbers = text.split('#').skip(1);
         let numbers = numbers.filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok());
-        Vec::from_iter(numbers.filter(|index| evidence.contains(index)))
+        numbers.filter(|index| evidence.contains(index)).collect::<Vec<_>>()
     };
     let mut parts = sentence.split(" (");
     let mut text = parts.next().unwrap_or_default().to_string();

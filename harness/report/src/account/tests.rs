@@ -29,7 +29,7 @@ fn told(made: &Synthetic, votes: &[Vote]) -> Vec<Step> {
 fn an_account_has_leader_fault_and_evidence_in_the_order_of_time() {
     let made = synthetic::run(Nanos::millis(60));
     let steps = told(&made, &[]);
-    let texts = Vec::from_iter(steps.iter().map(|step| step.text.as_str()));
+    let texts: Vec<_> = steps.iter().map(|step| step.text.as_str()).collect();
     assert_eq!(
         texts[..2],
         [
@@ -61,7 +61,10 @@ fn a_double_vote_is_told_only_if_one_voter_chose_both_leaders_in_their_epoch() {
             epoch: Epoch(epoch),
         });
         let steps = told(&made, &votes).into_iter();
-        Vec::from_iter(steps.filter(|step| step.source == Source::Replay).map(|step| step.text))
+        steps
+            .filter(|step| step.source == Source::Replay)
+            .map(|step| step.text)
+            .collect::<Vec<_>>()
     };
     let first = "n3 voted for n2 in epoch 2.";
     assert_eq!(

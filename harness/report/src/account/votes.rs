@@ -12,7 +12,7 @@ pub fn steps(run: &Run, notable: &[&Event], replayed: &[Vote], anomaly: &Anomaly
     let Some(epoch) = shared_epoch(run, anomaly) else {
         return Vec::new();
     };
-    let mut votes = Vec::from_iter(notable.iter().filter_map(|event| recorded(event)));
+    let mut votes: Vec<_> = notable.iter().filter_map(|event| recorded(event)).collect();
     if votes.is_empty() {
         votes.extend(replayed.iter().map(|vote| (*vote, Source::Replay)));
     }

@@ -224,7 +224,12 @@ pub fn page(name: &str) -> Option<String> {
 /// Returns the list of all causes, and their pages, as Markdown.
 pub fn reference() -> String {
     let row = |it: &Cause| format!("| [`{0}`](#{0}) | {1} | {2} |\n", it.name, it.kind.label(), it.title);
-    let rows = String::from_iter(CATALOGUE.causes.iter().map(row));
-    let pages = Vec::from_iter(CATALOGUE.causes.iter().map(|cause| cause.page(3))).join("\n");
+    let rows: String = CATALOGUE.causes.iter().map(row).collect();
+    let pages = CATALOGUE
+        .causes
+        .iter()
+        .map(|cause| cause.page(3))
+        .collect::<Vec<_>>()
+        .join("\n");
     format!("| name | kind | meaning |\n|---|---|---|\n{rows}\n{pages}")
 }

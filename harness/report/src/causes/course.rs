@@ -104,7 +104,7 @@ impl<'a> Course<'a> {
     pub fn new(run: &'a Run<'a>, grants: &'a GrantLog, events: &[Event], reigns: &[ReignInterval]) -> Course<'a> {
         let plan = &run.header.plan;
         let hosts = &run.header.hosts;
-        let mut servers = Vec::from_iter(hosts.iter().filter(|it| it.is_replica()).map(|it| it.name));
+        let mut servers: Vec<_> = hosts.iter().filter(|it| it.is_replica()).map(|it| it.name).collect();
         if let Some(receiver) = plan.receiver(hosts) {
             // Replicas that send their work to a receiver may elect among themselves, so a lock server needs a sign.
             let has_witness = |server: &Name| grants.witnesses().contains_key(server);
@@ -294,7 +294,9 @@ impl<'a> Course<'a> {
     /// Returns the faults that affected `host` at some time from `from` to `to`.
     pub fn hits(&self, host: Name, from: Nanos, to: Nanos) -> Vec<(Effect, &Fault)> {
         let active = self.faults.iter().filter(|fault| fault.from <= to && from <= fault.to);
-        Vec::from_iter(active.filter_map(|fault| Some((self.effect(fault, host)?, fault))))
+        active
+            .filter_map(|fault| Some((self.effect(fault, host)?, fault)))
+            .collect()
     }
 
     /// Returns `true` if no fault can have acted up to `time`.
@@ -367,7 +369,12 @@ impl<'a> Course<'a> {
     /// Returns `true` if `hosts` are a minority, and each has a peer with a similar name. The servers of a compose
     /// project can be different services, none of which replaces another one.
     fn is_spare(&self, hosts: &[Name]) -> bool {
-        let stem = |name: &Name| String::from_iter(name.as_str().chars().take_while(char::is_ascii_alphabetic));
+        let stem = |name: &Name| {
+            name.as_str()
+                .chars()
+                .take_while(char::is_ascii_alphabetic)
+                .collect::<String>()
+        };
         let kind = |name: &Name| (stem(name), self.plan.deploy.server_kind_of(*name));
         let has_peer = |host: &Name| (self.servers.iter()).any(|it| !hosts.contains(it) && kind(it) == kind(host));
         hosts.len() * 2 < self.servers.len() && hosts.iter().all(has_peer)

@@ -44,7 +44,7 @@ fn describe(clue: &Clue, reading: &Reading, shown: &[&Cause]) -> Option<Doubt> {
     let open = ambiguity.filter(|it| !(it.without_witness && reading.has_grants));
     let alone = CATALOGUE.identified_by(clue.fact);
     let suspects = shown.iter().filter(|cause| cause.produces(clue));
-    let mut names = Vec::from_iter(suspects.map(|cause| cause.name.clone()));
+    let mut names: Vec<_> = suspects.map(|cause| cause.name.clone()).collect();
     let decide = match names.is_empty() {
         true => reading.terms.fill(open?.decide.as_ref()?, None),
         false => format!(

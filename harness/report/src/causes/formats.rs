@@ -70,7 +70,7 @@ impl Diagnosis {
         let items = items.chain(self.settings.iter().map(|setting| ("with", setting)));
         let item = |(label, text): (&str, &String)| format!("- **{label}:** {}\n", escape(&text.replace('`', "")));
         let headline = escape(&self.headline());
-        let items = String::from_iter(items.map(item));
+        let items: String = items.map(item).collect();
         format!("### {headline}\n\n{items}- **more:** {}\n", escape(&self.manual()))
     }
 
@@ -118,7 +118,10 @@ impl Doubt {
 
     /// Formats the headline and the sentences, in lines of at most `width` columns.
     pub fn to_text(&self, width: usize) -> String {
-        let items = String::from_iter(self.items().map(|(label, text)| labelled(label, &text, width)));
+        let items: String = self
+            .items()
+            .map(|(label, text)| labelled(label, &text, width))
+            .collect();
         format!("{}\n{items}", wrap(&self.headline(), width))
     }
 
@@ -128,7 +131,7 @@ impl Doubt {
         format!(
             "### {}\n\n{}\n",
             escape(&self.headline()),
-            String::from_iter(self.items().map(item))
+            self.items().map(item).collect::<String>()
         )
     }
 

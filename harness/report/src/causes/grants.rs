@@ -55,7 +55,7 @@ pub(super) fn lease(course: &Course) -> Option<Nanos> {
 /// Returns the median time between two renewals of the election lock.
 pub(super) fn renewal_period(course: &Course) -> Option<Nanos> {
     let gaps = holds(course).flat_map(|hold| renewals(hold.grant).zip(renewals(hold.grant).skip(1)));
-    let mut gaps = Vec::from_iter(gaps.map(|(earlier, later)| later - earlier));
+    let mut gaps: Vec<_> = gaps.map(|(earlier, later)| later - earlier).collect();
     gaps.sort();
     gaps.get(gaps.len() / 2).copied()
 }
@@ -66,7 +66,7 @@ pub(super) fn of_request(course: &Course, guarantee: Guarantee, anomaly: &Anomal
         Body::Lock(_, event) => Some((*index, event)),
         _ => None,
     };
-    let events = Vec::from_iter(anomaly.evidence.iter().filter_map(event));
+    let events: Vec<_> = anomaly.evidence.iter().filter_map(event).collect();
     let (_, first) = events.first()?;
     let (index, last) = events.last()?;
     let host = *anomaly.hosts.first()?;
@@ -142,7 +142,7 @@ pub(super) fn of_loss(course: &Course, old: &Reign, new: &Reign) -> Option<Clue>
         return None;
     };
     let period = |hold: &Hold| {
-        let times = Vec::from_iter(renewals(hold.grant));
+        let times: Vec<_> = renewals(hold.grant).collect();
         times.windows(2).map(|pair| pair[1] - pair[0]).max()
     };
     let since = fault.to.max(grant.from().time);

@@ -53,7 +53,7 @@ pub struct Explanation {
 /// Returns the causes of the named runs.
 pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
     let of_run = |run: usize| runs[run].1.clues.iter().map(move |clue| (run, clue));
-    let all = Vec::from_iter((0..runs.len()).flat_map(of_run));
+    let all: Vec<_> = (0..runs.len()).flat_map(of_run).collect();
     let has = |fact: &Fact| all.iter().any(|(_, clue)| clue.fact == *fact);
     let holds = |rule: &&Rule| rule.needs.iter().all(has) && !rule.unless.iter().any(has);
     let has_only_limits = |run| of_run(run).all(|(_, clue)| !clue.is_harm || goes_with_limit(clue.fact));
@@ -65,21 +65,26 @@ pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
         let is_decisive = |(run, clue): &Found| {
             (cause.kind != CauseKind::Limit || has_only_limits(*run)) && !shown.iter().any(|it| it.produces(clue))
         };
-        let proofs = Vec::from_iter(cause.rules.iter().filter(holds).flat_map(|rule| {
-            let own = free.iter().copied().filter(|(_, clue)| clue.fact == rule.shows);
-            own.filter(is_decisive).map(move |found| (rule, found))
-        }));
+        let proofs: Vec<_> = cause
+            .rules
+            .iter()
+            .filter(holds)
+            .flat_map(|rule| {
+                let own = free.iter().copied().filter(|(_, clue)| clue.fact == rule.shows);
+                own.filter(is_decisive).map(move |found| (rule, found))
+            })
+            .collect();
         let Some(&(rule, (run, clue))) = proofs.first() else {
             continue;
         };
         let has_proof = |other: &usize| *other != run && proofs.iter().any(|(_, found)| found.0 == *other);
-        let own = Vec::from_iter([run].into_iter().chain((0..runs.len()).filter(has_proof)));
+        let own: Vec<_> = [run].into_iter().chain((0..runs.len()).filter(has_proof)).collect();
         let mut is_idle = CATALOGUE.idle.causes.contains(&cause.name);
         for (_, taken) in free.extract_if(.., |(run, clue)| own.contains(run) && cause.covers(clue.fact)) {
             is_idle &= taken.is_idle;
         }
         let remedy = if is_idle { &CATALOGUE.idle.remedy } else { &cause.remedy };
-        let rows = Vec::from_iter(own.iter().map(|run| runs[*run].0.to_string()));
+        let rows: Vec<_> = own.iter().map(|run| runs[*run].0.to_string()).collect();
         causes.push(cause.describe(rule, remedy, clue, runs[run].1, rows));
         if cause.kind == CauseKind::Mistake {
             shown.push(cause);

@@ -90,9 +90,9 @@ impl Reading {
                     Guarantee::Exclusion | Guarantee::StepDown
                 )
         });
-        let of_caught_writes = Vec::from_iter(others.iter().filter_map(|it| caught_writes::clue(run, it)));
+        let of_caught_writes: Vec<_> = others.iter().filter_map(|it| caught_writes::clue(run, it)).collect();
         others.retain(|it| caught_writes::clue(run, it).is_none());
-        let mut anomalies = Vec::from_iter(others.into_iter().map(|it: &NumberedAnomaly| it.anomaly));
+        let mut anomalies: Vec<_> = others.into_iter().map(|it: &NumberedAnomaly| it.anomaly).collect();
         // A correct leader overlaps briefly with its successor. This matters only if a write has shown it.
         let has_writes = anomalies.iter().any(|it| it.guarantee == Guarantee::OrderedEffects);
         anomalies.retain(|it| it.severity == Severity::Violation || !it.is_brief_overlap() || has_writes);
@@ -116,7 +116,7 @@ impl Reading {
                 .is_some_and(|(first, _)| first.from <= it.to + course::SLACK)
         };
         let unblamed = anomalies.iter().filter(|it| !is_later(it));
-        let mut clues = Vec::from_iter(unblamed.flat_map(|anomaly| clues_of(&course, anomaly)));
+        let mut clues: Vec<_> = unblamed.flat_map(|anomaly| clues_of(&course, anomaly)).collect();
         let of_request = |it: &&NumberedAnomaly| {
             grants::of_request(&course, it.guarantee(), it.anomaly).or_else(|| unexplained(&course))
         };
@@ -155,22 +155,24 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         return clues;
     }
     let mut clues = match anomaly.guarantee.family() {
-        ExclusiveWork if course.shape.is_turns() => Vec::from_iter(turns::clue(course, anomaly)),
+        ExclusiveWork if course.shape.is_turns() => turns::clue(course, anomaly).into_iter().collect::<Vec<_>>(),
         ExactlyOnce if course.plan.deploy.period.is_some() && !course.shape.has_jobs() => {
-            Vec::from_iter(turns::of_early_turn(course, anomaly))
+            turns::of_early_turn(course, anomaly).into_iter().collect::<Vec<_>>()
         }
         // A broken invariant has the cause of the overlap that explains it.
         NoDamage if !course.plan.deploy.invariants.is_empty() => return Vec::new(),
         Recovery if course.shape.is_once() => Vec::new(),
-        ExclusiveWork if course.shape.has_only_writers() => Vec::from_iter(requests::of_rivals(course, anomaly)),
+        ExclusiveWork if course.shape.has_only_writers() => {
+            requests::of_rivals(course, anomaly).into_iter().collect::<Vec<_>>()
+        }
         Exclusion | StepDown | ExclusiveWork if course.shape.has_leaders() => overlaps::clues(course, anomaly),
         ExactlyOnce | ExclusiveWork => repetitions::clues(course, anomaly),
-        Recovery | Progress | Standbys => Vec::from_iter(vacancies::clue(course, anomaly)),
+        Recovery | Progress | Standbys => vacancies::clue(course, anomaly).into_iter().collect::<Vec<_>>(),
         OrderedEffects => match requests::of_order(course, anomaly) {
             Some(clue) => vec![clue],
             None => writes::of_effects(course, anomaly.severity),
         },
-        DurableWrites => Vec::from_iter(writes::of_loss(course, anomaly)),
+        DurableWrites => writes::of_loss(course, anomaly).into_iter().collect::<Vec<_>>(),
         _ => Vec::new(),
     };
     if anomaly.severity == Severity::Hazard && anomaly.is_brief_overlap() {

@@ -14,7 +14,7 @@ const LATE_LINES: usize = 2;
 /// Returns the clues of an anomaly of work, of exclusion or of a step-down.
 pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     let own = || course.reigns.iter().filter(|reign| anomaly.hosts.contains(&reign.host));
-    let mut clues = Vec::from_iter(own().filter_map(|reign| late_work(course, reign, anomaly)));
+    let mut clues: Vec<_> = own().filter_map(|reign| late_work(course, reign, anomaly)).collect();
     if course.shape.holders() > 1 {
         clues.extend(of_holders(course, anomaly));
         return clues;
@@ -105,7 +105,12 @@ fn late_work(course: &Course, reign: &Reign, anomaly: &Anomaly) -> Option<Clue> 
         .max(signal.interval.unwrap_or_default() * 2);
     let from = stopped + lag;
     let to = next.map_or(course.end, |next| next - lag);
-    let late = Vec::from_iter(course.work.get(&host)?.iter().filter(|at| from < **at && **at < to));
+    let late: Vec<_> = course
+        .work
+        .get(&host)?
+        .iter()
+        .filter(|at| from < **at && **at < to)
+        .collect();
     let last = **late.last().filter(|_| late.len() >= LATE_LINES)?;
     let other = *anomaly.hosts.iter().find(|other| **other != host)?;
     let clue = match course.double_work() {

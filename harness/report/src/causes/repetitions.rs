@@ -29,8 +29,15 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     let Some(key) = key.filter(|_| !course.shape.has_leaders() && course.has_lock()) else {
         return Vec::new();
     };
-    let runs = Vec::from_iter(course.jobs.iter().filter(|job| job.key == *key).take(MAX_RUNS));
-    Vec::from_iter(runs.windows(2).filter_map(|pair| clue(course, pair[0], pair[1])))
+    let runs: Vec<_> = course
+        .jobs
+        .iter()
+        .filter(|job| job.key == *key)
+        .take(MAX_RUNS)
+        .collect();
+    runs.windows(2)
+        .filter_map(|pair| clue(course, pair[0], pair[1]))
+        .collect()
 }
 
 /// Returns for how long the worker of `job` has waited for a server, if this has lasted until the job. After a long

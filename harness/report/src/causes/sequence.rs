@@ -77,10 +77,10 @@ fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
 fn race_before(course: &Course, time: Nanos) -> Vec<Message> {
     let mut pairs = Vec::new();
     for (host, own) in &course.steps {
-        let recent = Vec::from_iter(
-            own.iter()
-                .filter(|it| (time - course.notice()..time).contains(&it.sent)),
-        );
+        let recent: Vec<_> = own
+            .iter()
+            .filter(|it| (time - course.notice()..time).contains(&it.sent))
+            .collect();
         for (position, read) in recent.iter().enumerate().filter(|(_, it)| it.reads) {
             let next = recent[position + 1..].iter().find(|it| it.object() == read.object());
             let change = next.filter(|it| !it.reads && !it.is_work && it.sent <= read.sent + course.share(20));
@@ -94,7 +94,8 @@ fn race_before(course: &Course, time: Nanos) -> Vec<Message> {
         .max_by_key(|(a, _)| a.1.sent)
         .into_iter()
         .flat_map(|(a, b)| [a, b]);
-    Vec::from_iter(last.flat_map(|(host, read, change)| [request(*host, read), request(*host, change)]))
+    last.flat_map(|(host, read, change)| [request(*host, read), request(*host, change)])
+        .collect()
 }
 
 /// Returns `true` if two hosts have read one object shortly before `time`, and both have then tried to change it.
@@ -185,7 +186,7 @@ impl Sequence {
             messages.extend(end.map(|at| note(at, reign.host, "steps down")));
         }
         let is_own = |index: &u64| Some(course.run.events.get(*index as usize)?.time);
-        let times = Vec::from_iter(anomaly.evidence.iter().filter_map(is_own));
+        let times: Vec<_> = anomaly.evidence.iter().filter_map(is_own).collect();
         let jobs = course
             .jobs
             .iter()
@@ -244,27 +245,30 @@ impl Sequence {
     /// Draws the first replica on the left of the servers, and the others on the right.
     pub(crate) fn to_text(&self) -> String {
         let name = |it: &Message| truncate_text(&it.host, MAX_TEXT);
-        let rows = Vec::from_iter(self.rows().map(|(it, lane, text, answer)| {
-            let arrow = match (answer.is_empty(), it.is_disturbed) {
-                (true, _) => ["", ""],
-                (_, true) => [" ~~>", "<~~ "],
-                (_, false) => [" -->", "<-- "],
-            };
-            match lane {
-                0 => (
-                    it.seconds,
-                    format!("{} {text}{}", name(it), arrow[0]),
-                    answer,
-                    String::new(),
-                ),
-                _ => (
-                    it.seconds,
-                    String::new(),
-                    answer,
-                    format!("{}{} {text}", arrow[1], name(it)),
-                ),
-            }
-        }));
+        let rows: Vec<_> = self
+            .rows()
+            .map(|(it, lane, text, answer)| {
+                let arrow = match (answer.is_empty(), it.is_disturbed) {
+                    (true, _) => ["", ""],
+                    (_, true) => [" ~~>", "<~~ "],
+                    (_, false) => [" -->", "<-- "],
+                };
+                match lane {
+                    0 => (
+                        it.seconds,
+                        format!("{} {text}{}", name(it), arrow[0]),
+                        answer,
+                        String::new(),
+                    ),
+                    _ => (
+                        it.seconds,
+                        String::new(),
+                        answer,
+                        format!("{}{} {text}", arrow[1], name(it)),
+                    ),
+                }
+            })
+            .collect();
         let left = rows.iter().map(|row| row.1.chars().count()).max().unwrap_or(0);
         let middle = rows
             .iter()
@@ -279,7 +283,7 @@ impl Sequence {
         let lines = rows
             .iter()
             .map(|(time, own, answer, other)| line(&format!("{time:.2} s"), own, answer, other));
-        line("", "", "server", "") + &String::from_iter(lines)
+        line("", "", "server", "") + &lines.collect::<String>()
     }
 
     pub(crate) fn to_html(&self) -> Markup {

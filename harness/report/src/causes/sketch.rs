@@ -41,7 +41,7 @@ fn span(from: Nanos, to: Nanos) -> Span {
 
 /// Merges spans whose distance is at most `gap`.
 fn merged(spans: impl Iterator<Item = (Nanos, Nanos)>, gap: Nanos) -> Vec<Span> {
-    let mut spans = Vec::from_iter(spans);
+    let mut spans: Vec<_> = spans.collect();
     let mut joined = Vec::<(Nanos, Nanos)>::new();
     spans.sort();
     for (from, to) in spans {
@@ -50,7 +50,11 @@ fn merged(spans: impl Iterator<Item = (Nanos, Nanos)>, gap: Nanos) -> Vec<Span> 
             _ => joined.push((from, to)),
         }
     }
-    Vec::from_iter(joined.into_iter().take(MAX_SPANS).map(|(from, to)| span(from, to)))
+    joined
+        .into_iter()
+        .take(MAX_SPANS)
+        .map(|(from, to)| span(from, to))
+        .collect()
 }
 
 /// Returns the time from which `anomaly` is drawn. Double work begins when the old leader has resumed its work.
@@ -74,7 +78,7 @@ impl Sketch {
                 works: merged(work.map(|at| (*at, *at)), gap),
             }
         };
-        let mut hosts = Vec::from_iter(course.candidates());
+        let mut hosts: Vec<_> = course.candidates().collect();
         if hosts.len() > MAX_LANES {
             hosts.sort_by_key(|host| !course.reigns.iter().any(|reign| reign.host == *host));
         }
@@ -82,7 +86,9 @@ impl Sketch {
         Sketch {
             seconds: span(course.end, course.end)[0],
             lanes: hosts.into_iter().take(MAX_LANES).map(lane).collect(),
-            faults: Vec::from_iter(faults.map(|it| (truncate_text(&it.description, 80), span(it.from, it.to)))),
+            faults: faults
+                .map(|it| (truncate_text(&it.description, 80), span(it.from, it.to)))
+                .collect(),
             anomalies: merged(anomalies.iter().map(|it| (start(course, it), it.to)), Nanos::ZERO),
         }
     }
@@ -120,7 +126,12 @@ impl Sketch {
     }
 
     fn describe_faults(&self) -> String {
-        let names = Vec::from_iter(self.faults.iter().take(2).map(|(name, _)| show_hidden_chars(name)));
+        let names: Vec<_> = self
+            .faults
+            .iter()
+            .take(2)
+            .map(|(name, _)| show_hidden_chars(name))
+            .collect();
         names.join("; ") + if self.faults.len() > 2 { "; …" } else { "" }
     }
 

@@ -27,7 +27,7 @@ fn middle(anomaly: &Anomaly) -> Nanos {
 /// Returns the latest change of `host` up to `request` on an object for which the others still asked at the end.
 fn kept_lock<'a>(course: &'a Course, host: Name, request: &StepEvent, anomaly: &Anomaly) -> Option<&'a StepEvent> {
     let asked = course.steps.values().flatten().filter(|it| it.sent >= middle(anomaly));
-    let asked = BTreeSet::from_iter(asked.map(StepEvent::object));
+    let asked: BTreeSet<_> = asked.map(StepEvent::object).collect();
     let own = course.steps.get(&host)?.iter().filter(|it| it.sent <= request.sent);
     let mut changes = own.filter(|it| !it.reads && !it.is_work && !it.is_commit() && it.outcome == WriteOutcome::Ok);
     changes.rfind(|it| asked.contains(it.object()))

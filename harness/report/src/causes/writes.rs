@@ -24,15 +24,18 @@ pub(super) fn of_effects(course: &Course, severity: Severity) -> Vec<Clue> {
         .iter()
         .find(|it| it.gave_up.is_some() && surplus(it.host) >= MANY_TURNS);
     let goes_on = goes_on.filter(|_| !has_rivals && course.has_lock() && course.work.is_empty());
-    let mut clues = Vec::from_iter(goes_on.and_then(|reign| {
-        let next = course
-            .reigns
-            .iter()
-            .find(|it| it.host != reign.host && it.from > reign.from)?;
-        let is_in_time = reign.until <= next.from + SLACK;
-        let clue = Clue::new(Fact::WroteAfterStepDown, reign.host).beside(next.host, Nanos::ZERO);
-        is_in_time.then(|| clue.about(surplus(reign.host).to_string()))
-    }));
+    let mut clues: Vec<_> = goes_on
+        .and_then(|reign| {
+            let next = course
+                .reigns
+                .iter()
+                .find(|it| it.host != reign.host && it.from > reign.from)?;
+            let is_in_time = reign.until <= next.from + SLACK;
+            let clue = Clue::new(Fact::WroteAfterStepDown, reign.host).beside(next.host, Nanos::ZERO);
+            is_in_time.then(|| clue.about(surplus(reign.host).to_string()))
+        })
+        .into_iter()
+        .collect();
     let of_pair = |pair: &[WriterRun]| {
         let before = pair[0].tokens?.1;
         let after = pair[1].tokens?.0;

@@ -108,7 +108,11 @@ impl<'a> Findings<'a> {
     fn evidence(&self, n: &NumberedAnomaly, hosts: &[Name]) -> Markup {
         let run = self.run;
         let anomaly = n.anomaly;
-        let evidence = Vec::from_iter(anomaly.evidence.iter().filter_map(|i| run.events.get(*i as usize)));
+        let evidence: Vec<_> = anomaly
+            .evidence
+            .iter()
+            .filter_map(|i| run.events.get(*i as usize))
+            .collect();
         let faults = describe_faults(
             &related_faults(run.header, self.timeline, anomaly),
             self.timeline,

@@ -124,10 +124,12 @@ pub(super) fn x(timeline: &Timeline, t: Nanos) -> f64 {
 /// Creates a chart with a title, a time axis, and a coloured background during each fault.
 pub(super) fn frame(timeline: &Timeline, title: &str, note: Markup, height: f64, inner: Markup) -> Markup {
     let faults = timeline.detail.downsample(&timeline.faults).into_iter();
-    let mut faults = Vec::from_iter(faults.filter_map(|fault| {
-        let (from, to) = fault.interval(timeline.end)?;
-        Some((fault, (x(timeline, from), x(timeline, to))))
-    }));
+    let mut faults: Vec<_> = faults
+        .filter_map(|fault| {
+            let (from, to) = fault.interval(timeline.end)?;
+            Some((fault, (x(timeline, from), x(timeline, to))))
+        })
+        .collect();
     faults.sort_by(|(_, a), (_, b)| a.0.total_cmp(&b.0));
     // The labels of the faults have a strip above the chart.
     let top = if faults.is_empty() { 0.0 } else { -16.0 };

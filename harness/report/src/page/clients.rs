@@ -40,8 +40,8 @@ fn charts(timeline: &Timeline, log: &ClientLog, what: &str, is_shown: impl Fn(&O
             _ => Completion::Info,
         },
     };
-    let spans = Vec::from_iter(log.operations.iter().filter(|it| is_shown(it)).map(span));
-    let bins = OperationBins::from_operations(timeline, &Vec::from_iter(&spans));
+    let spans: Vec<_> = log.operations.iter().filter(|it| is_shown(it)).map(span).collect();
+    let bins = OperationBins::from_operations(timeline, &spans.iter().collect::<Vec<_>>());
     html! { @if !spans.is_empty() { (counts(timeline, &bins, what)) (latency(timeline, &bins, what)) } }
 }
 

@@ -124,7 +124,7 @@ pub fn embedded_data_html(
             "n": n.anomaly_number, "severity": verdict_text::severity_name(n.anomaly.severity),
                 "title": truncate_text(&n.anomaly.title, 200),
             "from": n.anomaly.from.0 / 1_000, "to": n.anomaly.to.0 / 1_000,
-            "lanes": Vec::from_iter(n.anomaly.hosts.iter().filter_map(|host| timeline.host_index(*host))),
+            "lanes": n.anomaly.hosts.iter().filter_map(|host| timeline.host_index(*host)).collect::<Vec<_>>(),
         })).collect::<Vec<_>>(),
         "density": operations_per_interval(timeline, BINS),
         "ticks": time_axis_ticks(Nanos::ZERO, timeline.end, 8)

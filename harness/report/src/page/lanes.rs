@@ -111,7 +111,7 @@ pub fn jobs_section(run: &Run, timeline: &Timeline) -> Markup {
         let is_repetition = !seen.insert(key);
         columns.entry(host).or_default()[usize::from(is_repetition)].insert(x(timeline, time) as u32);
     }
-    let path = |columns: &BTreeSet<u32>, y: f64| String::from_iter(columns.iter().map(|x| format!("M{x} {y}v12")));
+    let path = |columns: &BTreeSet<u32>, y: f64| columns.iter().map(|x| format!("M{x} {y}v12")).collect::<String>();
     let lanes = html! {
         @for ((host, [first, repeated]), n) in columns.iter().zip(0..) {
             @let y = TOP + 2.0 * ROW * f64::from(n);

@@ -23,9 +23,9 @@ pub fn legend(timeline: &Timeline, anomalies: &[NumberedAnomaly]) -> Markup {
             .any(|span| span.reason == reason)
     };
     let stops = [DownReason::Killed, DownReason::Fenced, DownReason::Exited].into_iter();
-    let stops = Vec::from_iter(stops.filter(|reason| is_down(*reason)).map(DownReason::name));
+    let stops: Vec<_> = stops.filter(|reason| is_down(*reason)).map(DownReason::name).collect();
     let injected = timeline.faults.iter().filter(|fault| fault.active_since.is_some());
-    let kinds = BTreeSet::from_iter(injected.filter_map(|fault| fault.kind));
+    let kinds: BTreeSet<_> = injected.filter_map(|fault| fault.kind).collect();
     let ended = |outcome| timeline.ops.iter().any(|op| op.outcome == outcome);
     let is_rejected = timeline.storage_writes.iter().any(|write| write.seq.is_none());
     let has = |severity| anomalies.iter().any(|n| n.anomaly.severity == severity);

@@ -29,8 +29,8 @@ fn describe(grant: &Grant, all: &[&Grant]) -> String {
 }
 
 fn ticks(times: impl Iterator<Item = Nanos>, y: f64, height: f64, timeline: &Timeline) -> String {
-    let columns = BTreeSet::from_iter(times.map(|time| x(timeline, time) as u32));
-    String::from_iter(columns.iter().map(|x| format!("M{x} {y}v{height}")))
+    let columns: BTreeSet<_> = times.map(|time| x(timeline, time) as u32).collect();
+    columns.iter().map(|x| format!("M{x} {y}v{height}")).collect()
 }
 
 /// Returns the times in which the witness on `server` had no contact.
@@ -39,12 +39,11 @@ fn gaps(log: &GrantLog, server: Name, end: Nanos) -> Vec<(Nanos, Nanos)> {
         return Vec::new();
     };
     let starts = witness.contacts.iter().map(|reports| reports[0].time).chain([end]);
-    Vec::from_iter(
-        [Nanos::ZERO]
-            .into_iter()
-            .chain(witness.losses.iter().map(|at| at.time))
-            .zip(starts),
-    )
+    [Nanos::ZERO]
+        .into_iter()
+        .chain(witness.losses.iter().map(|at| at.time))
+        .zip(starts)
+        .collect()
 }
 
 fn lane(server: Name, grants: &[&Grant], log: &GrantLog, y: f64, timeline: &Timeline) -> Markup {
@@ -95,7 +94,7 @@ pub fn section(run: &Run, timeline: &Timeline) -> Markup {
             .or_default()
             .push(grant);
     }
-    let mut locks = Vec::from_iter(locks);
+    let mut locks: Vec<_> = locks.into_iter().collect();
     locks.sort_by_key(|(key, servers)| Reverse((is_lock_name(key), servers.values().map(Vec::len).max())));
     let mut lanes = Vec::new();
     let mut y = TOP;

@@ -12,9 +12,12 @@ const MAX_LOG_LINES: usize = 24;
 /// are searched. Each line is paired with its time difference from the closest event.
 fn nearby_lines<'a>(run: &Run, logs: &'a Logs, anomaly: &Anomaly, hosts: &[Name]) -> Vec<(&'a LogLine, Nanos)> {
     let evidence = anomaly.evidence.iter().filter_map(|n| run.events.get(*n as usize));
-    let times = Vec::from_iter(evidence.map(|event| event.time).chain([anomaly.from, anomaly.to]));
+    let times: Vec<_> = evidence
+        .map(|event| event.time)
+        .chain([anomaly.from, anomaly.to])
+        .collect();
     let servers = run.header.hosts.iter().filter(|host| host.role == HostRole::Server);
-    let servers = Vec::from_iter(servers.map(|host| host.name));
+    let servers: Vec<_> = servers.map(|host| host.name).collect();
     let first = times.iter().min();
     let last = times.iter().max();
     let is_candidate = |line: &&LogLine| {

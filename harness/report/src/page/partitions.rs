@@ -37,16 +37,16 @@ impl<'a> Partitions<'a> {
     /// Draws the fault with this number. Returns `None` if it is no partition, or if the run has too many hosts.
     pub fn graph(&self, fault: u32) -> Option<Markup> {
         let all = Some(&self.run.header.hosts).filter(|hosts| hosts.len() <= MAX_HOSTS)?;
-        let cut = BTreeSet::from_iter(self.links.get(&fault)?.to_vec());
+        let cut: BTreeSet<_> = self.links.get(&fault)?.to_vec().into_iter().collect();
         let is_cut = |src, dst| cut.contains(&Link { src, dst });
         let is_touched = |name| cut.iter().any(|link| link.src == name || link.dst == name);
         let hosts = all
             .iter()
             .filter(|host| host.role != HostRole::Storage || is_touched(host.name));
-        let names = Vec::from_iter(hosts.map(|host| host.name));
+        let names: Vec<_> = hosts.map(|host| host.name).collect();
         let mut hosts = names.clone();
         // Hosts on the same side become neighbours.
-        hosts.sort_by_key(|host| Vec::from_iter(names.iter().map(|other| is_cut(*host, *other))));
+        hosts.sort_by_key(|host| names.iter().map(|other| is_cut(*host, *other)).collect::<Vec<_>>());
         let layout = Layout::of(&hosts);
         let place = |n: usize| layout.place(n);
         let gap = layout.gap();
@@ -76,7 +76,7 @@ impl<'a> Partitions<'a> {
 fn label(cut: &BTreeSet<Link>) -> String {
     format!(
         "Cut links: {}",
-        Vec::from_iter(cut.iter().map(Link::to_string)).join(" ")
+        cut.iter().map(Link::to_string).collect::<Vec<_>>().join(" ")
     )
 }
 

@@ -54,7 +54,7 @@ fn holds(promise: &Promise) -> String {
         Holds::Always => "always".into(),
         Holds::Never => "never promised".into(),
         Holds::Unless(kinds) => {
-            let names = Vec::from_iter(kinds.iter().map(|kind| kind.name())).join(" or ");
+            let names = kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(" or ");
             format!("unless {names} explains it")
         }
     }

@@ -156,7 +156,11 @@ impl SvgTimeline<'_> {
             ),
             (!self.work.is_empty(), "Short vertical line: work."),
         ];
-        Vec::from_iter(symbols.into_iter().filter_map(|(occurs, text)| occurs.then_some(text))).join(" ")
+        symbols
+            .into_iter()
+            .filter_map(|(occurs, text)| occurs.then_some(text))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     fn drawn(&self) -> Markup {
@@ -304,9 +308,9 @@ impl SvgTimeline<'_> {
 
     fn work_ticks(&self, lane: &HostTimeline, y: f64) -> Markup {
         let own = self.work.iter().filter(|(host, _)| *host == lane.host.name);
-        let mut columns = Vec::from_iter(own.map(|(_, time)| self.x(*time).round()));
+        let mut columns: Vec<_> = own.map(|(_, time)| self.x(*time).round()).collect();
         columns.dedup();
-        let path = String::from_iter(columns.iter().map(|x| format!("M{x} {}v7", y + 29.0)));
+        let path: String = columns.iter().map(|x| format!("M{x} {}v7", y + 29.0)).collect();
         html! { @if !path.is_empty() { path.work d=(path) {} } }
     }
 
@@ -434,7 +438,7 @@ impl SvgTimeline<'_> {
         html! {
             @for (lane, y) in strips.chain([(None, top - MARK_SPACE + 1.0)]) {
                 @let marks = self.marks_of(lane);
-                @let times = Vec::from_iter(marks.iter().map(|(_, mark)| self.x(mark.time)));
+                @let times: Vec<_> = marks.iter().map(|(_, mark)| self.x(mark.time)).collect();
                 @for ((number, mark), cx) in marks.into_iter().zip(spread(times, self.size.left, self.size.right)) {
                     (self.mark(number, mark, cx, y + 8.0))
                 }

@@ -36,7 +36,7 @@ struct OfKind {
 impl OfKind {
     fn totals(&self) -> String {
         let total = |(outcome, word, _)| Some(format!("{} {word}", format_count(*self.counts.get(&outcome)?)));
-        Vec::from_iter(OUTCOMES.into_iter().filter_map(total)).join(", ")
+        OUTCOMES.into_iter().filter_map(total).collect::<Vec<_>>().join(", ")
     }
 
     fn path(&self, host: Name, outcome: WriteOutcome, y: f64) -> Option<String> {
@@ -72,7 +72,7 @@ pub fn section(run: &Run, timeline: &Timeline) -> Markup {
             notes.insert(traffic.describe(host));
         }
     }
-    let mut kinds = Vec::from_iter(kinds);
+    let mut kinds: Vec<_> = kinds.into_iter().collect();
     kinds.sort_by_key(|(_, own)| Reverse(own.counts.get(&WriteOutcome::Ok).copied()));
     let replicas = (timeline.detail).downsample(run.header.hosts.iter().filter(|it| it.accepts_operations));
     let mut lanes = Vec::new();

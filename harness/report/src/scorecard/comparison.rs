@@ -62,7 +62,7 @@ fn fate(cause: &Diagnosis, a: &Scorecard, b: &Scorecard) -> Fate {
         _ if b.causes_of(row).next().is_some() => Fate::Gone,
         _ => Fate::RowsRemain,
     };
-    let fates = Vec::from_iter(a.rows_of(cause).map(of_row));
+    let fates: Vec<_> = a.rows_of(cause).map(of_row).collect();
     let worst = [Fate::RowsRemain, Fate::NotTested]
         .into_iter()
         .find(|fate| fates.contains(fate));
@@ -123,11 +123,15 @@ impl Comparison {
             };
             truncate_text(&format!("{word}: {} {} ({note})", cause.kind.label(), cause.name), 300)
         };
-        let mut lines = Vec::from_iter(self.causes.iter().map(of_cause));
-        let mut rows = Vec::from_iter(&self.rows);
+        let mut lines: Vec<_> = self.causes.iter().map(of_cause).collect();
+        let mut rows: Vec<_> = self.rows.iter().collect();
         rows.sort_by_key(|row| std::cmp::Reverse((row.b, row.a)));
         for group in rows.chunk_by(|one, other| (one.a, one.b) == (other.a, other.b)) {
-            let names = Vec::from_iter(group.iter().map(|row| row.scenario.as_str())).join(", ");
+            let names = group
+                .iter()
+                .map(|row| row.scenario.as_str())
+                .collect::<Vec<_>>()
+                .join(", ");
             let from = group[0].a.name();
             let to = group[0].b.name();
             lines.push(truncate_text(&format!("{from} -> {to}: {names}"), 2000));

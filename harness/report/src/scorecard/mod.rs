@@ -221,7 +221,11 @@ impl Row {
     /// Returns the headings and the texts of [`COLUMNS`], and of the later columns.
     pub fn named_cells(&self) -> Vec<(&'static str, String)> {
         let margin = self.margin.map_or(String::new(), |margin| format!("{margin:.1} s"));
-        Vec::from_iter(COLUMNS.into_iter().zip(self.cells()).chain([("margin", margin)]))
+        COLUMNS
+            .into_iter()
+            .zip(self.cells())
+            .chain([("margin", margin)])
+            .collect()
     }
 
     /// Returns the texts for [`COLUMNS`]. A figure that was not measured is empty.
@@ -264,12 +268,15 @@ impl Scorecard {
             true => reading,
             false => reading.without_harm(),
         };
-        let readings = Vec::from_iter(self.rows.iter().zip(readings).map(charged));
-        let mut runs = Vec::from_iter(self.rows.iter().zip(&readings));
+        let readings: Vec<_> = self.rows.iter().zip(readings).map(charged).collect();
+        let mut runs: Vec<_> = self.rows.iter().zip(&readings).collect();
         runs.sort_by_key(|(row, _)| Reverse((row.fails, row.seen())));
-        let Explanation { mut causes, doubts, .. } = diagnose(&Vec::from_iter(
-            runs.iter().map(|(row, it)| (row.scenario.as_str(), *it)),
-        ));
+        let Explanation { mut causes, doubts, .. } = diagnose(
+            &runs
+                .iter()
+                .map(|(row, it)| (row.scenario.as_str(), *it))
+                .collect::<Vec<_>>(),
+        );
         causes.sort_by_key(|cause| {
             let worst = self.rows_of(cause).map(|row| (row.fails, row.seen())).max();
             // An ordinary incident is more likely than the fault of one request.
@@ -292,11 +299,11 @@ impl Scorecard {
 
     /// Returns the rows with a finding that no cause explains. The worst one is first.
     pub fn unexplained(&self) -> Vec<&Row> {
-        let mut rows = Vec::from_iter(
-            self.rows
-                .iter()
-                .filter(|row| row.fails || row.seen() > RowResult::Survived),
-        );
+        let mut rows: Vec<_> = self
+            .rows
+            .iter()
+            .filter(|row| row.fails || row.seen() > RowResult::Survived)
+            .collect();
         rows.retain(|row| row.change == Some(Change::Slower) || self.causes_of(row).next().is_none());
         rows.sort_by_key(|row| Reverse((row.fails, row.seen(), row.is_fault_free)));
         rows
@@ -334,13 +341,14 @@ impl Scorecard {
 
     /// Returns the indices and the headings of the [`Row::named_cells`] that have content.
     pub fn shown_columns(&self) -> Vec<(usize, &'static str)> {
-        let cells = Vec::from_iter(self.rows.iter().map(Row::named_cells));
+        let cells: Vec<_> = self.rows.iter().map(Row::named_cells).collect();
         let all = Row::default()
             .named_cells()
             .into_iter()
             .map(|(name, _)| name)
             .enumerate();
-        Vec::from_iter(all.filter(|(column, _)| cells.iter().any(|row| !row[*column].1.is_empty())))
+        all.filter(|(column, _)| cells.iter().any(|row| !row[*column].1.is_empty()))
+            .collect()
     }
 
     /// Counts the results, for example `25 scenarios: 21 survived, 1 violation, 3 not run`.
@@ -352,10 +360,13 @@ impl Scorecard {
         let parts = [Survived, Hazard, Violation, Unknown, NotRun]
             .map(of_result)
             .into_iter();
-        let mut parts = Vec::from_iter(parts.filter(|(n, _)| *n > 0).map(|(n, result)| match result {
-            Hazard | Violation => format!("{n} with a {}", result.name()),
-            _ => format!("{n} {}", result.name()),
-        }));
+        let mut parts: Vec<_> = parts
+            .filter(|(n, _)| *n > 0)
+            .map(|(n, result)| match result {
+                Hazard | Violation => format!("{n} with a {}", result.name()),
+                _ => format!("{n} {}", result.name()),
+            })
+            .collect();
         for result in [Hazard, Violation] {
             let n = count(&|row| row.unconfirmed == Some(result));
             parts.extend((n > 0).then(|| format!("{n} with an unconfirmed {}", result.name())));
@@ -395,12 +406,18 @@ impl Scorecard {
     /// Formats the scorecard for the summary of a CI job.
     pub fn to_markdown(&self) -> String {
         let columns = self.shown_columns();
-        let head = Vec::from_iter(columns.iter().map(|(_, name)| *name).chain(["details", "repeat"]));
+        let head: Vec<_> = columns
+            .iter()
+            .map(|(_, name)| *name)
+            .chain(["details", "repeat"])
+            .collect();
         let rows = self.rows.iter().map(|row| {
             let mut cells = row.named_cells();
             cells[1].1.insert_str(0, if row.fails { "✗ " } else { "" });
             let cells = columns.iter().map(|(column, _)| cells[*column].1.clone());
-            Vec::from_iter(cells.chain([row.summary.clone(), row.command.clone().unwrap_or_default()]))
+            cells
+                .chain([row.summary.clone(), row.command.clone().unwrap_or_default()])
+                .collect::<Vec<_>>()
         });
         let mut text = format!(
             "## Scorecard of {}\n\n{}.\n\n",
@@ -497,13 +514,16 @@ impl Scorecard {
             .map(case)
             .chain(self.other_failures.iter().enumerate().map(other))
             .chain(self.other_unconfirmed.iter().enumerate().map(unconfirmed));
-        let causes = Vec::from_iter(self.causes.iter().map(Diagnosis::to_property));
-        let properties = Vec::from_iter(causes.iter().map(|(name, text)| (name.as_str(), text.as_str())));
+        let causes: Vec<_> = self.causes.iter().map(Diagnosis::to_property).collect();
+        let properties: Vec<_> = causes
+            .iter()
+            .map(|(name, text)| (name.as_str(), text.as_str()))
+            .collect();
         suite_xml(
             "splitbrain scorecard",
             self.seconds,
             &properties,
-            &Vec::from_iter(cases),
+            &cases.collect::<Vec<_>>(),
         )
     }
 }
@@ -534,12 +554,15 @@ mod tests {
             ],
             other_failures: vec!["two leaders".into()],
             steps: Some(StepGrid {
-                trials: Vec::from_iter(["crash-at-step", "<img>\u{1b}"].map(|disturbance| StepTrial {
-                    step: "DEL <img>\u{1b}".into(),
-                    disturbance: disturbance.into(),
-                    summary: "<img>\u{1b}".into(),
-                    ..StepTrial::default()
-                })),
+                trials: ["crash-at-step", "<img>\u{1b}"]
+                    .map(|disturbance| StepTrial {
+                        step: "DEL <img>\u{1b}".into(),
+                        disturbance: disturbance.into(),
+                        summary: "<img>\u{1b}".into(),
+                        ..StepTrial::default()
+                    })
+                    .into_iter()
+                    .collect(),
                 unread: vec!["<img>\u{1b}".into()],
             }),
             causes: vec![Diagnosis {

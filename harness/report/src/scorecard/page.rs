@@ -86,8 +86,12 @@ fn cause_html(card: &Scorecard, cause: &Diagnosis, link: Link) -> Markup {
 /// Creates the sections of the page: the causes, the rows with the failing ones first, and what the search did
 /// afterwards.
 pub fn table_html(card: &Scorecard, link: Link) -> Markup {
-    let figures = Vec::from_iter(card.shown_columns().into_iter().filter(|(column, _)| *column >= 2));
-    let mut rows = Vec::from_iter(&card.rows);
+    let figures: Vec<_> = card
+        .shown_columns()
+        .into_iter()
+        .filter(|(column, _)| *column >= 2)
+        .collect();
+    let mut rows: Vec<_> = card.rows.iter().collect();
     rows.sort_by_key(|row| {
         (
             !row.fails,
@@ -129,7 +133,7 @@ pub fn table_html(card: &Scorecard, link: Link) -> Markup {
                 th scope="col" { "details" }
             } }
             tbody { @for row in rows {
-                @let cells = Vec::from_iter(row.named_cells().into_iter().map(|(_, text)| text));
+                @let cells: Vec<_> = row.named_cells().into_iter().map(|(_, text)| text).collect();
                 tr {
                     td.own-line.wide { b { (cells[0]) } div.quiet { (truncate_text(&row.incident, 400)) } }
                     td { a href=[row.run.as_deref().and_then(link)] {

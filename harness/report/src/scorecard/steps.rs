@@ -58,7 +58,7 @@ impl StepGrid {
             RowResult::Hazard | RowResult::Violation => format!("{count} with a {}", result.name()),
             _ => format!("{count} {}", result.name()),
         });
-        let steps = BTreeSet::from_iter(tried.iter().map(|it| it.place())).len() as u64;
+        let steps = tried.iter().map(|it| it.place()).collect::<BTreeSet<_>>().len() as u64;
         let total = match tried.len() as u64 {
             0 if left.is_empty() => "no step was seen".into(),
             0 => "no trial".into(),
@@ -66,7 +66,7 @@ impl StepGrid {
                 "{} of {}: {}",
                 plural(count, "trial", "trials"),
                 plural(steps, "step", "steps"),
-                Vec::from_iter(results).join(", ")
+                results.collect::<Vec<_>>().join(", ")
             ),
         };
         let reasons = reasons
@@ -77,16 +77,16 @@ impl StepGrid {
             .iter()
             .take(2)
             .map(|it| format!("; not readable: {}", truncate_text(it, MAX_NAME)));
-        total + &String::from_iter(reasons.chain(unread))
+        total + &reasons.chain(unread).collect::<String>()
     }
 
     /// Returns the disturbances, and a line for each step.
     fn layout(&self) -> (Vec<&str>, Vec<Line<'_>>) {
-        let columns = BTreeSet::from_iter(self.trials.iter().map(|it| it.disturbance.as_str()));
+        let columns: BTreeSet<_> = self.trials.iter().map(|it| it.disturbance.as_str()).collect();
         // Headings are not escaped in each format.
         let is_name =
             |text: &&str| text.len() < MAX_NAME && text.chars().all(|it| it.is_ascii_lowercase() || it == '-');
-        let columns = Vec::from_iter(columns.into_iter().filter(is_name));
+        let columns: Vec<_> = columns.into_iter().filter(is_name).collect();
         let mut rows = Vec::<(String, Vec<_>)>::new();
         for place in self.trials.iter().map(StepTrial::place) {
             if rows.len() < MAX_STEPS && rows.iter().all(|(known, _)| *known != place) {

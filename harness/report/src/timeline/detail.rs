@@ -45,7 +45,7 @@ impl DetailLimit {
 
     /// Returns at most `max` evenly spaced items.
     pub fn downsample_to<T>(&self, max: usize, items: impl IntoIterator<Item = T>) -> Vec<T> {
-        let all = Vec::from_iter(items);
+        let all: Vec<_> = items.into_iter().collect();
         let step = all.len().div_ceil(max).max(1);
         self.is_reduced.fetch_or(step > 1, Ordering::Relaxed);
         all.into_iter().step_by(step).collect()

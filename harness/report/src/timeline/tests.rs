@@ -19,7 +19,10 @@ fn inserts_are_shown_in_the_charts() {
     lines.push(20, Process::Client(0), Kind::Ok, Body::Insert { host, value });
     let timeline = lines.timeline();
     let (shown, _) = service_metrics::operations_to_chart(&timeline);
-    let names = Vec::from_iter(shown.iter().map(|op| OPERATION_NAMES[usize::from(op.name_index)]));
+    let names: Vec<_> = shown
+        .iter()
+        .map(|op| OPERATION_NAMES[usize::from(op.name_index)])
+        .collect();
     assert_eq!(names, ["insert"]);
 }
 

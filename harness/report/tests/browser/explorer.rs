@@ -128,7 +128,7 @@ fn the_address_restores_window_filter_and_selection() {
         .skip_while(|word| *word != "event")
         .nth(2)
         .unwrap();
-    let event = String::from_iter(event.chars().take_while(char::is_ascii_digit));
+    let event: String = event.chars().take_while(char::is_ascii_digit).collect();
     let hash = browser.eval(&format!(
         "new Promise((done) => {{
            const look = () => location.hash.endsWith('e={event}') ? done(location.hash) : setTimeout(look, 20);
@@ -184,13 +184,15 @@ fn a_million_operations_and_200_mb_of_logs_fit() {
     let anomalies = made.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
     let faults = (made.events.iter()).filter(|event| matches!(event.body, Body::Fault(_) | Body::Heal(_)));
     let times = anomalies.flat_map(|anomaly| [anomaly.from, anomaly.to]);
-    let times = Vec::from_iter(times.chain(faults.map(|event| event.time)));
+    let times: Vec<_> = times.chain(faults.map(|event| event.time)).collect();
     let is_near = |n: &u64| {
         times
             .iter()
             .any(|time| time.0.abs_diff(n * interval.0) <= Nanos::secs(1).0)
     };
-    let near = Vec::from_iter((0..made.events.last().unwrap().time.0 / interval.0).filter(is_near));
+    let near: Vec<_> = (0..made.events.last().unwrap().time.0 / interval.0)
+        .filter(is_near)
+        .collect();
     let missing = browser.eval(&format!(
         "(async () => {{
            const packed = Uint8Array.from(atob(document.getElementById('texts').textContent), (c) => c.charCodeAt(0));

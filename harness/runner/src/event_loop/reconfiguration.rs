@@ -121,7 +121,7 @@ impl Loop<'_> {
             let mut actions = self.active_faults.values().map(|(fault, _)| &fault.action);
             actions.any(|action| matches!(action, Action::Pause { hosts } if hosts.contains(&host)))
         };
-        let mut hosts = Vec::from_iter(self.state.hosts_accepting_operations());
+        let mut hosts: Vec<_> = self.state.hosts_accepting_operations().collect();
         hosts.retain(|&host| view.can_invoke(host, lane) && !is_paused(host));
         if step.asks_own_server() {
             hosts.retain(|host| *host == step.server);

@@ -48,7 +48,9 @@ impl Revocations {
     /// Returns `None` unless the plan has the fault. `timeout` applies if the plan has no failure timeout.
     pub fn of(plan: &Plan, timeout: Nanos) -> Option<Revocations> {
         let entries = plan.script.iter().filter(|entry| entry.fault == FaultKind::Revoke);
-        let keys = Vec::from_iter(entries.map(|entry| entry.target.as_ref()?.key().map(String::from)));
+        let keys: Vec<_> = entries
+            .map(|entry| entry.target.as_ref()?.key().map(String::from))
+            .collect();
         let timeout = plan.deploy.failure_timeout.unwrap_or(timeout);
         (!keys.is_empty()).then(|| Revocations {
             evidence: LockEvidence::new(plan.shape(), Servers::of(plan), timeout),
@@ -96,7 +98,10 @@ impl Revocations {
             asked: 0,
             may_ask: is_injection,
             requests: SmallMap::default(),
-            proofs: Vec::from_iter((!is_injection).then(|| Proof::new(leader, "a revocation leaves nothing behind"))),
+            proofs: (!is_injection)
+                .then(|| Proof::new(leader, "a revocation leaves nothing behind"))
+                .into_iter()
+                .collect(),
             error: None,
         });
     }

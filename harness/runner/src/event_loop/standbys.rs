@@ -63,12 +63,12 @@ impl Loop<'_> {
             .hosts
             .iter()
             .filter(|host| host.role == HostRole::Candidate && host.accepts_operations);
-        let mut waiting = BTreeSet::from_iter(candidates.map(|host| host.name));
+        let mut waiting: BTreeSet<_> = candidates.map(|host| host.name).collect();
         waiting.retain(|host| view.ready_hosts.contains(host));
-        let mut leaders = Vec::from_iter(view.beliefs.leaders().iter().copied());
+        let mut leaders: Vec<_> = view.beliefs.leaders().iter().copied().collect();
         let is_bystander =
             |host: &Name| self.bystanders.0.contains(host) && !leaders.is_empty() && !leaders.contains(host);
-        let bystanders = Vec::from_iter(waiting.iter().copied().filter(is_bystander));
+        let bystanders: Vec<_> = waiting.iter().copied().filter(is_bystander).collect();
         waiting.retain(|host| !bystanders.contains(host));
         let mut results = Vec::new();
         let mut since = self.input.world.now();

@@ -174,7 +174,11 @@ impl Loop<'_> {
     pub(super) fn stop_host(&mut self, since: Nanos, host: Name) {
         // A fault such as a pause can be verified only while its process exists.
         let faults = self.active_faults.values().map(|(step, _)| step);
-        for step in Vec::from_iter(faults.filter(|step| step.action.hosts().contains(&host)).cloned()) {
+        for step in faults
+            .filter(|step| step.action.hosts().contains(&host))
+            .cloned()
+            .collect::<Vec<_>>()
+        {
             self.act(step, ActionPurpose::Verify);
         }
         let action = self.state.allocate_request_id();

@@ -65,10 +65,13 @@ mod tests {
     #[test]
     fn the_numbers_of_the_bugs_have_no_gaps() {
         let corpus = Corpus::embedded().unwrap();
-        let numbers = Vec::from_iter(corpus.entries().iter().filter_map(|entry| entry.number));
+        let numbers: Vec<_> = corpus.entries().iter().filter_map(|entry| entry.number).collect();
         // A bug on which the product was developed cannot take a number of the test set.
         let is_due = |number: &u32| !number.is_multiple_of(3) || numbers.contains(number);
-        assert_eq!(numbers, Vec::from_iter((1..=numbers[numbers.len() - 1]).filter(is_due)));
+        assert_eq!(
+            numbers,
+            (1..=numbers[numbers.len() - 1]).filter(is_due).collect::<Vec<_>>()
+        );
         assert_eq!(corpus.find("7").unwrap().name, "pysyncobj-forgets-term");
         let is_set_aside = |number| corpus.find(number).unwrap().is_set_aside();
         assert_eq!(["1", "2", "3", "6"].map(is_set_aside), [false, false, true, true]);

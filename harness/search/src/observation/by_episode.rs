@@ -20,7 +20,7 @@ impl Observation {
     pub fn episode_count(&self) -> usize {
         let injections = self.script.iter().flat_map(|fault| &fault.injected);
         let episodes = injections.filter_map(|injection| self.episode_at(injection.at));
-        BTreeSet::from_iter(episodes).len()
+        episodes.collect::<BTreeSet<_>>().len()
     }
 
     /// Returns the episode of the last fault that was injected before `finding` began.
@@ -37,7 +37,12 @@ impl Observation {
 
     /// Counts the faults with these ids in each episode that has begun.
     pub fn count_by_episode(&self, faults: &BTreeSet<u32>) -> BTreeMap<u32, usize> {
-        let mut counts = BTreeMap::from_iter(self.episode_starts.keys().map(|number| (*number, 0)));
+        let mut counts: BTreeMap<_, _> = self
+            .episode_starts
+            .keys()
+            .map(|number| (*number, 0))
+            .into_iter()
+            .collect();
         let injections = self.script.iter().flat_map(|fault| &fault.injected);
         let counted = injections.filter(|injection| faults.contains(&injection.id));
         for number in counted.filter_map(|injection| self.episode_at(injection.at)) {

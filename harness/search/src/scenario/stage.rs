@@ -90,7 +90,10 @@ impl Stage {
     /// Returns the durations that the times of a scenario can name.
     fn units(&self) -> BTreeMap<&'static str, Nanos> {
         let period = self.period.map(|period| ("P", period));
-        BTreeMap::from_iter([("T", self.timeout), ("N", self.notice)].into_iter().chain(period))
+        [("T", self.timeout), ("N", self.notice)]
+            .into_iter()
+            .chain(period)
+            .collect()
     }
 
     /// Describes the cluster of a run. `role_of` names the role of a server.
@@ -159,7 +162,11 @@ impl Stage {
     }
 
     pub(crate) fn example() -> Stage {
-        let hosts = |prefix| Vec::from_iter((1..=3).map(|n| Name::from_prefix_and_number(prefix, n)));
+        let hosts = |prefix| {
+            (1..=3)
+                .map(|n| Name::from_prefix_and_number(prefix, n))
+                .collect::<Vec<_>>()
+        };
         let role = |name: &'static str| ServerRole {
             name: name.into(),
             hosts: hosts(name),
@@ -216,7 +223,10 @@ impl Stage {
             (Some(role), _) => Target::Role(role),
             (None, &[host]) => Target::Host(host),
             (None, _) => {
-                entry.insert("hosts".into(), Vec::from_iter(hosts.iter().map(Name::as_str)).into());
+                entry.insert(
+                    "hosts".into(),
+                    hosts.iter().map(Name::as_str).collect::<Vec<_>>().into(),
+                );
                 Target::One
             }
         };
@@ -346,7 +356,7 @@ impl Scenario {
         }
         let processes = match self.uses(EACH_PROCESS) {
             true if stage.processes.len() < 2 => return Err(ScenarioError::Needs("a leader with several processes")),
-            true => Vec::from_iter(stage.processes.iter().map(Some)),
+            true => stage.processes.iter().map(Some).collect::<Vec<_>>(),
             false => vec![None],
         };
         if stage.roles.is_empty() && (self.needs_servers || roles.is_empty()) {
@@ -367,7 +377,11 @@ impl Scenario {
             for process in &processes {
                 let shown = [&servers, &other_servers].into_iter().flatten();
                 let shown = shown.filter(|_| stage.roles.len() > 1).chain(*process);
-                let parts = Vec::from_iter([&self.name].into_iter().chain(shown).map(|it| it.to_lowercase()));
+                let parts: Vec<_> = [&self.name]
+                    .into_iter()
+                    .chain(shown)
+                    .map(|it| it.to_lowercase())
+                    .collect();
                 cases.push(Case {
                     name: parts.join("/"),
                     scenario: self.clone(),
@@ -501,7 +515,7 @@ impl Case {
             let own = stage.started_line.iter().map(|line| format!("|{line}"));
             entry.insert(
                 "when".into(),
-                format!("log:{DONE_LINE}{}", String::from_iter(own)).into(),
+                format!("log:{DONE_LINE}{}", own.collect::<String>()).into(),
             );
             entry.insert("nth".into(), (stage.candidates.len() as i64).into());
         }
@@ -534,7 +548,7 @@ impl Case {
         if let Some(Value::Table(connection)) = entry.get_mut("connection")
             && let Some(receiver) = stage.receiver.filter(|_| self.scenario.of_lock_server)
             && let servers = stage.roles.iter().flat_map(|role| &role.hosts)
-            && let [server] = Vec::from_iter(servers.filter(|host| **host != receiver))[..]
+            && let [server] = servers.filter(|host| **host != receiver).collect::<Vec<_>>()[..]
         {
             connection.entry("peer").or_insert(server.as_str().into());
         }

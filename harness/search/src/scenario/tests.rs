@@ -12,7 +12,7 @@ fn cases(name: &str, stage: &Stage) -> Vec<String> {
         let faults = script
             .iter()
             .map(|it| it.to_string().split_once(": ").unwrap().1.to_string());
-        format!("{}: {}", case.name, Vec::from_iter(faults).join(", "))
+        format!("{}: {}", case.name, faults.collect::<Vec<_>>().join(", "))
     };
     built_in(name).cases(stage).unwrap().into_iter().map(describe).collect()
 }
@@ -31,10 +31,13 @@ fn a_scenario_has_one_case_for_each_role_pair_or_process() {
         "leader-process-freezes/db: pause process:db@leader for 8s",
         "all-start-at-once: kill role:candidate for 2s 900ms",
     ];
-    let mut names = Vec::from_iter(expected.map(|line| line.split(['/', ':']).next().unwrap()));
+    let mut names: Vec<_> = expected
+        .map(|line| line.split(['/', ':']).next().unwrap())
+        .into_iter()
+        .collect();
     names.dedup();
     assert_eq!(
-        Vec::from_iter(names.iter().flat_map(|name| cases(name, &stage))),
+        names.iter().flat_map(|name| cases(name, &stage)).collect::<Vec<_>>(),
         expected
     );
     stage.roles.remove(0);
@@ -65,11 +68,13 @@ fn varied_times_cover_their_range_and_keep_their_relations() {
     let stage = Stage::example();
     let mut rng = rng_for_label(1, "");
     let case = built_in("leader-flaps").cases(&stage).unwrap().remove(0);
-    let mut outages = Vec::from_iter((0..200).map(|_| {
-        let script = case.varied_script(&stage, &mut rng).unwrap();
-        assert!(script[1].at > script[0].at + script[0].lasting);
-        script[2].lasting.as_secs_f64()
-    }));
+    let mut outages: Vec<_> = (0..200)
+        .map(|_| {
+            let script = case.varied_script(&stage, &mut rng).unwrap();
+            assert!(script[1].at > script[0].at + script[0].lasting);
+            script[2].lasting.as_secs_f64()
+        })
+        .collect();
     outages.sort_by(f64::total_cmp);
     assert!((0.4..0.5).contains(&outages[0]) && (1.8..=1.9).contains(&outages[199]));
 }
@@ -108,7 +113,7 @@ fn only_a_server_with_leases_on_the_wall_clock_is_spared_the_restart() {
         splitbrain_core::SkewedClocks::Realtime,
         splitbrain_core::SkewedClocks::Both,
     ];
-    assert_eq!(Vec::from_iter(cases.map(clocks)), expected);
+    assert_eq!(cases.map(clocks).collect::<Vec<_>>(), expected);
 }
 
 #[test]

@@ -75,7 +75,7 @@ impl Trial {
 
     /// Returns `None` if `name` is not that of a trial.
     pub fn parse(name: &str) -> Option<Trial> {
-        let [STEPS, situation, action, step] = Vec::from_iter(name.trim().splitn(4, '/'))[..] else {
+        let [STEPS, situation, action, step] = name.trim().splitn(4, '/').collect::<Vec<_>>()[..] else {
             return None;
         };
         let then = IN_LOCK
@@ -148,7 +148,7 @@ impl Trial {
             Situation::Start => Some(toml! { fault = "kill" target = "candidates" lasting = "1.2T + 0.5s" }),
             Situation::Holding | Situation::Job | Situation::FirstStart => None,
         };
-        let script = Vec::from_iter([own].into_iter().chain(provocation).map(Value::Table));
+        let script: Vec<_> = [own].into_iter().chain(provocation).map(Value::Table).collect();
         let file: Table = toml! { incident = incident script = script };
         Scenario {
             name: STEPS.into(),

@@ -66,7 +66,11 @@ impl Account {
                 Mechanism::Sha1 => {
                     let text = format!("{}:mongo:{}", self.user, self.password);
                     let bytes = hash(MessageDigest::md5(), text.as_bytes())?;
-                    String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).into()
+                    bytes
+                        .iter()
+                        .map(|byte| format!("{byte:02x}"))
+                        .collect::<String>()
+                        .into()
                 }
             };
             let digest = digest(mechanism);
@@ -99,7 +103,7 @@ impl Account {
         let key = hmac(&salted, "Client Key")?;
         let exchange = format!("{first},{challenge},{answer}");
         let signature = hmac(&hash(digest(mechanism), &key)?, &exchange)?;
-        let proof = Vec::from_iter(key.iter().zip(signature).map(|(a, b)| a ^ b));
+        let proof: Vec<_> = key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
         let of_server = hmac(&hmac(&salted, "Server Key")?, &exchange)?;
         Ok([
             format!("{answer},p={}", STANDARD.encode(proof)),

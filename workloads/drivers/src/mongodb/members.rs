@@ -50,7 +50,7 @@ impl Member {
     }
 
     pub fn mechanism(&self) -> Mechanism {
-        let listed = Vec::from_iter(self.texts("saslSupportedMechs"));
+        let listed: Vec<_> = self.texts("saslSupportedMechs").collect();
         match listed == [Mechanism::Sha1.name()] {
             true => Mechanism::Sha1,
             false => Mechanism::Sha256,
@@ -148,7 +148,7 @@ impl Members {
         let started = Instant::now();
         let mut unanswered = known.len();
         let mut problem = None;
-        let mut questions = FuturesUnordered::from_iter(known.into_iter().map(|host| self.ask(host, None)));
+        let mut questions: FuturesUnordered<_> = known.into_iter().map(|host| self.ask(host, None)).collect();
         while let Some((host, is_first, answer)) = questions.next().await {
             unanswered -= usize::from(is_first);
             let member = match answer {

@@ -110,7 +110,10 @@ impl Data {
                 self.options.write_timeout_ms.map(|time| Bson::Int64(time.into())),
             ),
         ];
-        let concern = Document::from_iter(fields.into_iter().filter_map(|(key, value)| Some((key.into(), value?))));
+        let concern: Document = fields
+            .into_iter()
+            .filter_map(|(key, value)| Some((key.into(), value?)))
+            .collect();
         if !concern.is_empty() {
             command.insert("writeConcern", concern);
         }

@@ -104,7 +104,7 @@ impl Session {
     /// Logs in, and returns the reply to `command`, whose words spaces separate.
     pub(crate) async fn ask(url: &Url, command: &str) -> Result<String, Failure> {
         let session = Session::logged_in(url.host(0), url).await?;
-        let words = Vec::from_iter(command.split_whitespace());
+        let words: Vec<_> = command.split_whitespace().collect();
         Ok(session.request(Cmd::new().arg(words)).await?.join(" "))
     }
 
@@ -128,7 +128,7 @@ fn texts(reply: Value) -> Result<Vec<String>, Failure> {
             Err(Failure::of_reply(NOT_DONE.contains(&error.code()), text))
         }
         Value::Array(values) | Value::Set(values) => Ok(values.into_iter().filter_map(text).collect()),
-        value => Ok(Vec::from_iter(text(value))),
+        value => Ok(text(value).into_iter().collect()),
     }
 }
 

@@ -40,7 +40,10 @@ impl Listing for Consul {
         let entries = self.api.ask("/v1/kv/?recurse&consistent").await.map_err(unlisted)?;
         let queries = self.api.ask("/v1/query?consistent").await.map_err(unlisted)?;
         let is_of_session = |it: &&Value| it["Session"] == lock.handle;
-        let keys = Vec::from_iter(items(&entries).filter(is_of_session).map(|it| text(&it["Key"])));
+        let keys: Vec<_> = items(&entries)
+            .filter(is_of_session)
+            .map(|it| text(&it["Key"]))
+            .collect();
         let queries = items(&queries).filter(is_of_session).map(|it| text(&it["Name"]));
         require_no_others(
             "session",

@@ -85,14 +85,16 @@ impl Etcd {
 
     /// Reads the keys that have changed, at the revision of their list. Since 3.7, a list of keys has no leases.
     async fn read_details(&mut self, entries: &[&Value], revision: &Value) -> Result<(), Failure> {
-        let current = BTreeSet::from_iter(entries.iter().map(|entry| version(entry)));
+        let current: BTreeSet<_> = entries.iter().map(|entry| version(entry)).collect();
         self.details.retain(|known, _| current.contains(known));
         let has_leases = entries.iter().any(|entry| number(&entry["lease"]) != 0);
         let is_data =
             |it: &Value| has_leases && number(&it["lease"]) == 0 && !self.scope.names_lock(&decoded(&it["key"]));
         let unread = (entries.iter()).filter(|it| !self.details.contains_key(&version(it)) && !is_data(it));
-        let reads = Vec::from_iter(unread.map(|it| json!({"request_range": {"key": it["key"], "revision": revision}})));
-        let mut batches = Vec::from_iter(reads.chunks(BATCH));
+        let reads: Vec<_> = unread
+            .map(|it| json!({"request_range": {"key": it["key"], "revision": revision}}))
+            .collect();
+        let mut batches: Vec<_> = reads.chunks(BATCH).collect();
         while let Some(batch) = batches.pop() {
             let reply = match self.call("/v3/kv/txn", json!({"success": batch})).await {
                 // The values together can exceed the limit of a reply.
@@ -156,7 +158,7 @@ impl Listing for Etcd {
         if reply["more"] == true {
             return Err(too_many("keys"));
         }
-        let mut entries = Vec::from_iter(items(&reply["kvs"]));
+        let mut entries: Vec<_> = items(&reply["kvs"]).into_iter().collect();
         entries.sort_by_key(|entry| number(&entry["create_revision"]));
         self.read_details(&entries, &reply["header"]["revision"]).await?;
         let mut locks = Vec::<Held<Entry>>::new();

@@ -110,7 +110,11 @@ fn refused(why: impl ToString) -> Failure {
 
 /// Fails if the lease or the session of a lock, which is its `carrier`, has `others`.
 fn require_no_others(carrier: &str, others: impl IntoIterator<Item = impl AsRef<str>>) -> Result<(), Failure> {
-    let others = Vec::from_iter(others.into_iter().take(5).map(|name| format!("'{}'", name.as_ref())));
+    let others: Vec<_> = others
+        .into_iter()
+        .take(5)
+        .map(|name| format!("'{}'", name.as_ref()))
+        .collect();
     match others.is_empty() {
         true => Ok(()),
         false => Err(refused(format!(

@@ -246,7 +246,7 @@ mod tests {
         let start = Instant::now();
         let events = steps.into_iter().flat_map(|(time, held)| {
             let now = start + Duration::from_millis(time);
-            view.update(Vec::from_iter(held), now, now)
+            view.update(held.into_iter().collect::<Vec<_>>(), now, now)
         });
         events.map(|event| event.change).collect()
     }
@@ -277,7 +277,7 @@ mod tests {
         let mut view = View::default();
         let now = Instant::now();
         let mut after = |lists, held: Option<Held>| {
-            (0..lists).for_each(|_| drop(view.update(Vec::from_iter(held.clone()), now, now)));
+            (0..lists).for_each(|_| drop(view.update(held.clone().into_iter().collect::<Vec<_>>(), now, now)));
             view.interval(Duration::from_millis(1500)).as_millis()
         };
         assert_eq!([after(1, None), after(FUTILE_LISTS, None)], [100, 750]);

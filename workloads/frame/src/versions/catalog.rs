@@ -168,14 +168,17 @@ impl Catalog {
         if let Some(program) = named().find(|program| version.is_none_or(|version| version == program.version)) {
             return Ok(program);
         }
-        let versions = Vec::from_iter(named().map(|program| program.version.as_str())).join(", ");
+        let versions = named()
+            .map(|program| program.version.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
         Err(FetchError::Invalid(match version {
             Some(version) if !versions.is_empty() => format!(
                 "{name} '{version}' is not pinned: choose one of {versions}, or add a version as described in \
                  `splitbrain fetch --help`"
             ),
             _ => {
-                let mut names = Vec::from_iter(self.programs.iter().map(|program| program.name.as_str()));
+                let mut names: Vec<_> = self.programs.iter().map(|program| program.name.as_str()).collect();
                 names.dedup();
                 format!("unknown program '{name}': expected one of {}", names.join(", "))
             }

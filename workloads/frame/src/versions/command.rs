@@ -123,7 +123,9 @@ fn table(programs: &[Program], installer: &Installer) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
     let line = |row: &[String; 6]| {
         let cells = row.iter().enumerate();
-        let line = String::from_iter(cells.map(|(column, cell)| format!("{cell:0$}  ", width(column))));
+        let line: String = cells
+            .map(|(column, cell)| format!("{cell:0$}  ", width(column)))
+            .collect();
         format!("{}\n", line.trim_end())
     };
     rows.iter().map(line).collect()

@@ -41,7 +41,7 @@ impl Job<'_> {
     /// Runs a command, and returns its standard output.
     pub(crate) fn run(&self, command: &mut Command) -> Result<String> {
         let words = [command.get_program()].into_iter().chain(command.get_args());
-        let words = Vec::from_iter(words.map(|word| word.to_string_lossy().into_owned()));
+        let words: Vec<_> = words.map(|word| word.to_string_lossy().into_owned()).collect();
         let out = self.work.join("stdout");
         let err = self.work.join("stderr");
         command.stdin(Stdio::null()).process_group(0);
@@ -57,7 +57,7 @@ impl Job<'_> {
             return read(&out);
         }
         let output = read(&out)? + &read(&err)?;
-        let lines = Vec::from_iter(output.lines());
+        let lines: Vec<_> = output.lines().into_iter().collect();
         let command = words.join(" ");
         let tail = lines[lines.len().saturating_sub(15)..].join("\n");
         Err(FetchError::Failed(format!(
@@ -100,7 +100,7 @@ impl Job<'_> {
 
     /// Returns the pinned hashes by file name.
     pub(crate) fn pinned_hashes(&self) -> Result<BTreeMap<String, String>> {
-        let parse = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
+        let parse = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
             [hash, name] if !name.contains('/') => Ok((name.to_string(), hash.to_string())),
             _ => Err(FetchError::Failed(format!(
                 "invalid line '{line}' in {SUMS}: pin the version again"
@@ -131,7 +131,7 @@ impl Job<'_> {
         registry: &str,
         download: impl FnOnce() -> Result<Vec<PathBuf>>,
     ) -> Result<Vec<PathBuf>> {
-        let names = Vec::from_iter(self.pinned_hashes()?.into_keys());
+        let names: Vec<_> = self.pinned_hashes()?.into_keys().collect();
         let is_complete = |mirror: &&Path| names.iter().all(|name| mirror.join(name).is_file());
         let (files, origin) = match self.mirror.filter(is_complete) {
             Some(mirror) => {
@@ -215,7 +215,7 @@ pub(crate) fn sha256(path: &Path) -> Result<String> {
 
 /// Writes the lock file with the hashes of `files` to the folder `locks`.
 pub(crate) fn write_sums(locks: &Path, files: &[PathBuf]) -> Result<()> {
-    let by_name = BTreeMap::from_iter(files.iter().map(|file| (file_name(file), file)));
+    let by_name: BTreeMap<_, _> = files.iter().map(|file| (file_name(file), file)).collect();
     let lines = by_name
         .iter()
         .map(|(name, file)| Ok(format!("{}  {name}\n", sha256(file)?)));

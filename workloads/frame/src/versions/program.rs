@@ -119,7 +119,11 @@ impl Program {
 
     /// Returns a version that the catalog does not list, with the packages and the sources of this one.
     pub(crate) fn unlisted(&self, version: &str) -> Result<Program> {
-        let numbers = |text: &str| Vec::from_iter(text.split(['.', '-']).map_while(|part| part.parse::<u64>().ok()));
+        let numbers = |text: &str| {
+            text.split(['.', '-'])
+                .map_while(|part| part.parse::<u64>().ok())
+                .collect::<Vec<_>>()
+        };
         if let Some(oldest) = (self.build.oldest_version.as_ref()).filter(|oldest| numbers(version) < numbers(oldest)) {
             return Err(FetchError::Invalid(format!(
                 "{} {version} cannot be built: the oldest version is {oldest}, apart from those in `splitbrain fetch \

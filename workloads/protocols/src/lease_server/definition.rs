@@ -55,7 +55,7 @@ fn build(spec: &NodeSpec, records: &[Vec<u8>], rng: Rng) -> Result<Box<dyn Proto
     let mutant = spec.mutant.as_deref().and_then(Mutant::from_name);
     let mut cx = Context::new(spec, rng);
     let servers = spec.peers.iter().filter(|(_, role)| **role == HostRole::Server);
-    let [server] = Vec::from_iter(servers.filter_map(|(name, _)| cx.id_of(*name)))[..] else {
+    let [server] = servers.filter_map(|(name, _)| cx.id_of(*name)).collect::<Vec<_>>()[..] else {
         return Err("lease-server has exactly one server: remove --nodes and use --candidates".to_string());
     };
     Ok(if server == cx.id {

@@ -86,11 +86,12 @@ impl Acceptor {
             self.compacted = index;
             self.accepted.retain(|slot, _| *slot > index);
             let state = [Record::Promised(self.promised), Record::Snapshot(self.applied)];
-            cx.replace_log(&Vec::from_iter(
-                state
+            cx.replace_log(
+                &state
                     .into_iter()
-                    .chain(self.unapplied_proposals().map(Record::Accepted)),
-            ));
+                    .chain(self.unapplied_proposals().map(Record::Accepted))
+                    .collect::<Vec<_>>(),
+            );
         }
         matched
     }

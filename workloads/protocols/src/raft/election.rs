@@ -36,7 +36,7 @@ impl Raft {
 
     fn votes(&self, now: Nanos, transfer: bool) -> Votes {
         Votes {
-            granted: SmallSet::from_iter([self.name]),
+            granted: [self.name].into_iter().collect::<SmallSet<_>>(),
             refused: SmallSet::default(),
             is_transfer: transfer,
             vote_resend_time: now,

@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     pub fn command(&mut self, line: &str) {
-        match &Vec::from_iter(line.split(' '))[..] {
+        match &line.split(' ').collect::<Vec<_>>()[..] {
             ["cluster", protocol, words @ ..] => self.create(protocol, words),
             ["campaign", node] => self.request(node, Op::Campaign),
             ["get", node] => self.request(node, Op::Get),
@@ -85,14 +85,13 @@ impl Cluster {
             "c" => HostRole::Candidate,
             _ => HostRole::Member,
         };
-        let peers = BTreeMap::from_iter(
-            words
-                .iter()
-                .filter(|word| !word.contains('='))
-                .map(|word| (name(word), role(word))),
-        );
+        let peers: BTreeMap<_, _> = words
+            .iter()
+            .filter(|word| !word.contains('='))
+            .map(|word| (name(word), role(word)))
+            .collect();
         let pairs = words.iter().filter_map(|word| word.split_once('='));
-        let mut options = BTreeMap::from_iter(pairs.map(|(key, value)| (key.to_string(), value.to_string())));
+        let mut options: BTreeMap<_, _> = pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect();
         let mutant = options.remove("mutant");
         *self = Cluster::default();
         for (&name, &role) in &peers {
@@ -136,7 +135,7 @@ impl Cluster {
         let due = self.messages.extract_if(.., |(from, to, _)| {
             link.is_none_or(|link| link == format!("{from}>{to}"))
         });
-        let due = Vec::from_iter(due);
+        let due: Vec<_> = due.collect();
         assert!(link.is_none() || !due.is_empty(), "no message waits on {link:?}");
         due.into_iter()
             .for_each(|(from, to, bytes)| self.step(to, Input::Message { from, bytes }));

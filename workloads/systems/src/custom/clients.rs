@@ -75,7 +75,11 @@ fn client_hosts(plan: &Plan, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
                 let is_named =
                     |host: &&HostSpec| host.name.as_str() == name || containers.clone().any(|it| it.host == host.name);
                 if !hosts.iter().any(|host| is_named(&host)) {
-                    let known = Vec::from_iter(hosts.iter().map(|host| host.name.as_str())).join(", ");
+                    let known = hosts
+                        .iter()
+                        .map(|host| host.name.as_str())
+                        .collect::<Vec<_>>()
+                        .join(", ");
                     return Err(format!(
                         "on has the unknown host '{name}': expected a service, or one of {known}"
                     ));
@@ -164,7 +168,11 @@ pub(super) fn settings(
 ) -> Option<ClientSettings> {
     let all = plan.deploy.has_clients().then(|| client_hosts(plan, hosts))?.ok()?;
     let position = all.iter().position(|other| *other == host)?;
-    let servers = Vec::from_iter(hosts.iter().filter(|it| it.accepts_operations).map(|it| it.name));
+    let servers: Vec<_> = hosts
+        .iter()
+        .filter(|it| it.accepts_operations)
+        .map(|it| it.name)
+        .collect();
     let client = plan.deploy.client.as_ref();
     let url = client.map_or("", |client| &client.url);
     let of_server = |server: &Name| Address {

@@ -53,7 +53,7 @@ impl<'a> Deployment<'a> {
     /// Returns the processes of the storage and of all servers. The storage, if the run has one, is the first process.
     pub fn server_processes(&self) -> Vec<ProcessSpec> {
         let storage = self.has_storage().then(|| storage_process_spec(&self.plan, self.site));
-        let mut processes = Vec::from_iter(storage);
+        let mut processes: Vec<_> = storage.into_iter().collect();
         let deploy = &self.plan.deploy;
         for group in server_groups::all(&self.plan) {
             processes.extend(group.processes(&self.plan, self.site));
@@ -149,7 +149,7 @@ impl<'a> Deployment<'a> {
         let signals = observe
             .filter(|it| it.elected.is_some())
             .map(|it| [&it.elected, &it.deposed]);
-        let signals = Vec::from_iter(signals.into_iter().flatten().flatten().cloned());
+        let signals: Vec<_> = signals.into_iter().flatten().flatten().cloned().collect();
         let has_log_file = observe.is_some_and(|observe| observe.log.is_some());
         let has_keys = observe == deploy.judged_signal() && self.plan.shape().is_keyed();
         let settings = FollowedUnits {
@@ -206,11 +206,10 @@ impl<'a> Deployment<'a> {
     pub fn server_addresses(&self) -> Vec<SocketAddr> {
         match &self.plan.deploy.server {
             Some(part) => server_groups::addresses(self.site, &self.servers, &part.ports),
-            None => Vec::from_iter(
-                server_groups::all(&self.plan)
-                    .iter()
-                    .flat_map(|it| it.addresses(self.site)),
-            ),
+            None => server_groups::all(&self.plan)
+                .iter()
+                .flat_map(|it| it.addresses(self.site))
+                .collect(),
         }
     }
 
@@ -337,7 +336,10 @@ pub(super) fn hosts(plan: &Plan) -> Vec<HostSpec> {
         return plan.deploy.targets.iter().map(|it| host(it.host, it.role)).collect();
     }
     let mut hosts = match plan.deploy.server {
-        None => Vec::from_iter(server_groups::all(plan).iter().flat_map(ServerGroup::hosts)),
+        None => server_groups::all(plan)
+            .iter()
+            .flat_map(ServerGroup::hosts)
+            .collect::<Vec<_>>(),
         Some(_) => {
             let count = host_count_or_default(plan.nodes, SERVERS);
             numbered_hosts("s", count, HostRole::Server, !plan.deploy.has_candidates())

@@ -88,7 +88,11 @@ fn check_effects(plan: &Plan) -> Result<(), String> {
     let is_free =
         |role| role == HostRole::Server || (role == HostRole::Candidate && plan.deploy.judged_signal().is_some());
     hosts.retain(|host| is_free(host.role));
-    let names = Vec::from_iter(hosts.iter().map(|host| host.name.as_str())).join(", ");
+    let names = hosts
+        .iter()
+        .map(|host| host.name.as_str())
+        .collect::<Vec<_>>()
+        .join(", ");
     match (effects.host(&hosts), &effects.on) {
         (Some(_), _) => Ok(()),
         (None, Some(on)) if !hosts.is_empty() => Err(format!(

@@ -87,7 +87,7 @@ pub(super) fn applying_process(plan: &Plan, site: &ClusterLayout) -> Option<Proc
             .map(ToString::to_string),
     );
     Some(ProcessSpec {
-        env: Vec::from_iter(variable(plan, site, host)),
+        env: variable(plan, site, host).into_iter().collect(),
         is_under_test: false,
         ..installed_program_spec(host, "manifests", argv)
     })

@@ -105,7 +105,13 @@ fn check_columns(columns: Option<&[Column]>, shape: LeaderShape) -> Result<(), S
     let columns = columns.unwrap_or(&[Column::Writer]);
     let has = |column| columns.contains(&column);
     let problem = match () {
-        () if BTreeSet::from_iter(columns.iter().map(|column| *column as u8)).len() < columns.len() => {
+        () if columns
+            .iter()
+            .map(|column| *column as u8)
+            .collect::<BTreeSet<_>>()
+            .len()
+            < columns.len() =>
+        {
             "columns names a column twice"
         }
         () if has(Column::Job) && (has(Column::Key) || has(Column::Token)) => {

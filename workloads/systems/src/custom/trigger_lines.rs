@@ -30,16 +30,18 @@ pub(super) fn with_declared(deploy: &Deploy, of_servers: TriggerLogPatterns) -> 
     if declared.is_empty() {
         return of_servers;
     }
-    let mut lines = Vec::from_iter(declared.iter().map(|(trigger, line)| (*trigger, line.as_str())));
+    let mut lines: Vec<_> = declared
+        .iter()
+        .map(|(trigger, line)| (*trigger, line.as_str()))
+        .collect();
     lines.extend(of_servers.iter().filter(|(trigger, _)| !declared.contains_key(trigger)));
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     known.iter().copied().find(|known| **known == lines).unwrap_or_else(|| {
-        let leaked = &*Vec::from_iter(
-            lines
-                .iter()
-                .map(|(trigger, line)| (*trigger, &*line.to_string().leak())),
-        )
-        .leak();
+        let leaked = &*lines
+            .iter()
+            .map(|(trigger, line)| (*trigger, &*line.to_string().leak()))
+            .collect::<Vec<_>>()
+            .leak();
         known.push(leaked);
         leaked
     })

@@ -52,7 +52,10 @@ pub(super) fn check_declarations(definition: &Definition, deploy: &Deploy) -> Re
     definition.programs.iter().try_for_each(programs::check)?;
     let servers = deploy.server_system.as_deref().map(Selection::parse).transpose()?;
     let of_servers = servers.iter().flat_map(|selection| selection.service.options);
-    let mut names = BTreeSet::from_iter(of_servers.chain(&RESERVED_OPTIONS).map(|(name, _)| name.to_string()));
+    let mut names: BTreeSet<_> = of_servers
+        .chain(&RESERVED_OPTIONS)
+        .map(|(name, _)| name.to_string())
+        .collect();
     let of_programs = definition.programs.iter().map(programs::option_name);
     for name in definition.options.keys().cloned().chain(of_programs) {
         check_name("option", &name)?;

@@ -196,7 +196,7 @@ impl DefinedSystem {
                 self.definition.promises.contains_key(guarantee) || expanded.deploy.promises.contains_key(guarantee)
             };
             let unstated = [LeaderPerEpoch, EpochsPerObserver, EpochsInRealTime];
-            let unstated = Vec::from_iter(unstated.iter().filter(|guarantee| !is_stated(*guarantee)));
+            let unstated: Vec<_> = unstated.iter().filter(|guarantee| !is_stated(*guarantee)).collect();
             promises.retain(|promise| !unstated.contains(&&promise.guarantee));
         }
         Ok(promises)
@@ -240,7 +240,9 @@ impl System for DefinedSystem {
         let expanded = self.expanded(plan);
         let mut all = CustomSystem.requirements(&expanded);
         let programs = self.manifest.required_programs.iter();
-        let programs = Vec::from_iter(programs.flat_map(|program| program.requirements_for_plan(plan)));
+        let programs: Vec<_> = programs
+            .flat_map(|program| program.requirements_for_plan(plan))
+            .collect();
         for host in CustomSystem.hosts(&expanded) {
             if host.role == HostRole::Candidate || (host.role == HostRole::Server && self.deploy.server.is_some()) {
                 (all.programs).extend(programs.iter().map(|program| (host.name, program.clone())));
@@ -287,7 +289,12 @@ fn has_epochs(deploy: &Deploy) -> bool {
 fn manifest(definition: &'static Definition, deploy: &Deploy) -> Manifest {
     let general = CustomSystem.manifest();
     let service = service(deploy);
-    let required = &*Vec::from_iter(definition.programs.iter().map(programs::required)).leak();
+    let required = &*definition
+        .programs
+        .iter()
+        .map(programs::required)
+        .collect::<Vec<_>>()
+        .leak();
     let is_observed = deploy.judged_signal().is_some();
     let common = (RESERVED_OPTIONS.into_iter()).filter(|option| !is_observed || *option != WORK_DURATION_OPTION);
     let options = declared::manifest_entries(&definition.options)
@@ -308,7 +315,7 @@ fn manifest(definition: &'static Definition, deploy: &Deploy) -> Manifest {
         belief_source: custom::belief_source(deploy).map_or(general.belief_source, |text| text.leak()),
         required_programs: required,
         operations: deploy.observer_operations().unwrap_or(general.operations),
-        options: Vec::from_iter(options).leak(),
+        options: options.collect::<Vec<_>>().leak(),
         has_selectable_servers: service.is_some(),
         marked_lines: service.map_or(&[], |service| service.marked_lines),
         ..general

@@ -46,7 +46,7 @@ pub(super) fn required(program: &'static DeclaredProgram) -> RequiredProgram {
         version_query: match program.version_arguments.as_deref() {
             None => VersionQuery::Arguments(&["--version"]),
             Some([]) => VersionQuery::None,
-            Some(arguments) => VersionQuery::Arguments(Vec::from_iter(arguments.iter().map(String::as_str)).leak()),
+            Some(arguments) => VersionQuery::Arguments(arguments.iter().map(String::as_str).collect::<Vec<_>>().leak()),
         },
         min_version: (0, 0),
         path_option: option_name(program).leak(),

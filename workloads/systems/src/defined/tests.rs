@@ -72,7 +72,10 @@ fn options_and_programs_become_variables() {
     }
     let programs = system.requirements(&plan).programs;
     let hosts = programs.iter().filter(|(_, program)| program.path == "/w");
-    assert_eq!(Vec::from_iter(hosts.map(|(host, _)| host.as_str())), ["c1", "c2", "c3"]);
+    assert_eq!(
+        hosts.map(|(host, _)| host.as_str()).collect::<Vec<_>>(),
+        ["c1", "c2", "c3"]
+    );
 }
 
 #[test]

@@ -37,7 +37,9 @@ pub(crate) fn rows_by_key(output: &str, earlier: usize, names: &[Column]) -> Res
             return Err(format!("expected {} columns, but row {number} is '{row}'", names.len()));
         }
         let value = |column| names.iter().position(|name| *name == column).map(|n| values[n]);
-        let writer = Vec::from_iter(fields(value(Column::Writer).unwrap_or("-"))).join("_");
+        let writer = fields(value(Column::Writer).unwrap_or("-"))
+            .collect::<Vec<_>>()
+            .join("_");
         let key = value(Column::Key).or(value(Column::Job)).unwrap_or_default();
         let token = value(Column::Token).unwrap_or_default();
         groups
@@ -124,7 +126,7 @@ mod tests {
         let runs = writer_runs(output, 0, |identity| {
             crate::definitions::hosts::Addresses::example().host_of(identity)
         })?;
-        Ok(Vec::from_iter(runs.iter().map(describe)).join(", "))
+        Ok(runs.iter().map(describe).collect::<Vec<_>>().join(", "))
     }
 
     #[test]

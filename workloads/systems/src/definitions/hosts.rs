@@ -9,7 +9,10 @@ use std::net::IpAddr;
 pub fn replace_placeholder(text: &str, key: &str, value: &str) -> String {
     let placeholder = format!("{{{key}}}");
     let variable = format!("${{{key}}}");
-    Vec::from_iter(text.split(&variable).map(|part| part.replace(&placeholder, value))).join(&variable)
+    text.split(&variable)
+        .map(|part| part.replace(&placeholder, value))
+        .collect::<Vec<_>>()
+        .join(&variable)
 }
 
 /// Addresses of all hosts of a run.
@@ -59,7 +62,7 @@ pub fn host_named_in(identity: &str, words: &[(String, Name)]) -> Option<Name> {
         Some((at, Reverse(word.len()), *name))
     };
     // Of the words at one position, the longest counts: `app-2` does not name the host `app`.
-    let mut found = Vec::from_iter(words.iter().filter_map(find));
+    let mut found: Vec<_> = words.iter().filter_map(find).collect();
     found.sort();
     found.dedup_by_key(|(at, ..)| *at);
     let (at, _, name) = *found.first()?;

@@ -194,7 +194,7 @@ impl Probe {
                 keys.insert(format!("\n{key}"));
             }
         }
-        Ok(role(!keys.is_empty()) + &String::from_iter(keys))
+        Ok(role(!keys.is_empty()) + &keys.into_iter().collect::<String>())
     }
 
     /// Returns the facts that an answer to the query contains, apart from the role.

@@ -43,7 +43,7 @@ pub(super) async fn mode(server: SocketAddr) -> Result<Option<String>> {
 
 /// Reads from each server the newest hash of the data tree, and the zxid at which the hash was computed.
 pub(super) async fn read_states(servers: Vec<(Name, SocketAddr)>) -> ReplicaDigests {
-    let addresses = Vec::from_iter(servers.iter().map(|(_, address)| *address));
+    let addresses: Vec<_> = servers.iter().map(|(_, address)| *address).collect();
     let mut before = read_hashes(&addresses).await;
     let mut states = Vec::new();
     // A server that has just started, or has received a snapshot, needs the second attempt.
@@ -53,10 +53,12 @@ pub(super) async fn read_states(servers: Vec<(Name, SocketAddr)>) -> ReplicaDige
             Err(error) => return vec![(servers[0].0, Err(error))],
         };
         let after = read_hashes(&addresses).await;
-        states = Vec::from_iter((before.iter().zip(&after)).map(|(before, after)| match after {
-            Ok(after) => settled_hash(before.as_deref().unwrap_or_default(), floor, after),
-            Err(error) => Err(anyhow!("{error:#}")),
-        }));
+        states = (before.iter().zip(&after))
+            .map(|(before, after)| match after {
+                Ok(after) => settled_hash(before.as_deref().unwrap_or_default(), floor, after),
+                Err(error) => Err(anyhow!("{error:#}")),
+            })
+            .collect::<Vec<_>>();
         if (states.iter().zip(&after)).all(|(state, hashes)| state.is_ok() || hashes.is_err()) {
             break;
         }
@@ -92,7 +94,7 @@ async fn create_hash(servers: &[SocketAddr]) -> Result<u64> {
     let before = read_hashes(servers).await;
     let floor = last_hashed_zxid(&before);
     let all_answer = before.iter().all(Result::is_ok);
-    let client = Client::connect(&Vec::from_iter(servers.iter().map(SocketAddr::to_string)).join(",")).await?;
+    let client = Client::connect(&servers.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",")).await?;
     for _ in 0..HASH_INTERVAL / BATCH {
         let mut commits = JoinSet::new();
         for _ in 0..BATCH {

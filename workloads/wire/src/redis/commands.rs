@@ -300,7 +300,7 @@ fn change_of(command: &str) -> Option<WriteChange> {
 fn changes_of_script(script: &[u8]) -> String {
     let script = String::from_utf8_lossy(script).to_ascii_uppercase();
     let quoted = script.split(['\'', '"']).skip(1).step_by(2);
-    let changes = Vec::from_iter(quoted.filter(|word| change_of(word).is_some()).take(2));
+    let changes: Vec<_> = quoted.filter(|word| change_of(word).is_some()).take(2).collect();
     match changes.is_empty() {
         true => "script".into(),
         false => changes.join(" ").to_ascii_lowercase(),

@@ -78,7 +78,7 @@ impl Proof {
 
     /// The outcome if `changed` rows were changed, and `VALUES` has `values` rows.
     pub fn outcome(self, changed: u64, values: u64, lists: &Lists) -> Outcome {
-        let long = Vec::from_iter(lists.lengths.iter().copied().filter(|length| *length > 1));
+        let long: Vec<_> = lists.lengths.iter().copied().filter(|length| *length > 1).collect();
         match (self, &long[..]) {
             _ if changed == 0 => Outcome::Fail,
             (Self::All, _) => by_count(changed, long.iter().copied().fold(values, u64::max)),
@@ -128,7 +128,12 @@ fn is_uncounted(name: &[u8], clause: Clause, outer: &[Token]) -> bool {
         pair[0].depth == 0 && (widens || (pair[0].is_any(AGGREGATES) && pair[1].is("(")))
     };
     let needs_rows = |at: usize| {
-        let before = Vec::from_iter(outer[..at].iter().rev().filter(|token| token.depth == 0).take(3));
+        let before: Vec<_> = outer[..at]
+            .iter()
+            .rev()
+            .filter(|token| token.depth == 0)
+            .take(3)
+            .collect();
         let is_test = matches!(before[..], [_, test, not] if test.is_any(&["EXISTS", "IN"]) && !not.is("NOT"));
         outer[at].depth == 0 || is_test
     };
@@ -185,7 +190,9 @@ impl Placed<'_> {
             let place = self.span(first, first + clause.0.len() - 1);
             Some(vec![vec![place.clone(), place.end..place.end]])
         };
-        Vec::from_iter((clauses.filter(|(name, clause)| is_uncounted(name, *clause, outer))).filter_map(batch))
+        (clauses.filter(|(name, clause)| is_uncounted(name, *clause, outer)))
+            .filter_map(batch)
+            .collect()
     }
 
     fn span(&self, first: usize, last: usize) -> Range<usize> {

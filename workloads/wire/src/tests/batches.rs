@@ -26,8 +26,12 @@ fn a_row_of_sql_is_its_statement_without_the_other_rows() {
         "DELETE FROM t WHERE id = ANY(ARRAY[«1|2»])",
     ] {
         let parts = || text.split(['«', '»']);
-        let row = |index| String::from_iter(parts().map(|it| it.split('|').nth(index).unwrap_or(it)));
-        let whole = String::from_iter(parts()).replace('|', ",");
+        let row = |index| {
+            parts()
+                .map(|it| it.split('|').nth(index).unwrap_or(it))
+                .collect::<String>()
+        };
+        let whole = parts().collect::<String>().replace('|', ",");
         assert_eq!(rows(&postgres::query(&whole, "W, I")), [row(0), row(1)]);
     }
     assert!(rows(&postgres::query("SELECT 1 WHERE a IN (1, 2)", "SELECT 1, I")).is_empty());
@@ -121,7 +125,9 @@ fn other_protocols_have_rows_too() {
 
     let bodies = |body: &str| {
         let rows = rows(&http::post("", body.as_bytes()));
-        Vec::from_iter(rows.iter().map(|row| row.split_once("secret ").unwrap().1.to_string()))
+        rows.iter()
+            .map(|row| row.split_once("secret ").unwrap().1.to_string())
+            .collect::<Vec<_>>()
     };
     assert_eq!(bodies(r#"[{"a": "],"}, 2]"#), [r#"[{"a": "],"}]"#, "[2]"]);
     assert_eq!(

@@ -130,7 +130,11 @@ fn outcomes(events: &[Event]) -> String {
             }
         }
     }
-    Vec::from_iter(words.into_iter().map(|word| word.expect("each request is settled"))).join(" ")
+    words
+        .into_iter()
+        .map(|word| word.expect("each request is settled"))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn zlib(bytes: &[u8]) -> Vec<u8> {
@@ -184,7 +188,7 @@ fn each_conversation_has_its_outcomes_in_segments_of_any_size() {
 
 #[test]
 fn no_kind_contains_a_value() {
-    let requests = Vec::from_iter(talks().iter().flat_map(Talk::requests));
+    let requests: Vec<_> = talks().iter().flat_map(Talk::requests).collect();
     assert!(
         requests
             .iter()

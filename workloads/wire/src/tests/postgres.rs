@@ -287,7 +287,7 @@ fn a_kind_is_the_verb_and_the_table() {
         ),
     ] {
         let requests = query(text, "!42601, I").requests();
-        assert_eq!(Vec::from_iter(requests.iter().map(|request| &request.kind)), [kind]);
+        assert_eq!(requests.iter().map(|request| &request.kind).collect::<Vec<_>>(), [kind]);
     }
     assert_eq!(
         query(" -- 1\nDELETE  FROM/* 2 */\"t\" ", "W, I").lines(),

@@ -3,7 +3,10 @@ use super::Talk;
 /// A pipeline. Commas separate the commands, and spaces separate the lines of the replies.
 pub fn talk(commands: &str, replies: &str) -> Talk {
     let talk = commands.split(", ").fold(Talk::default(), |talk, command| {
-        let words = Vec::from_iter(command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())));
+        let words: Vec<_> = command
+            .split(' ')
+            .map(|word| format!("${}\r\n{word}\r\n", word.len()))
+            .collect();
         talk.client(format!("*{}\r\n{}", words.len(), words.concat()))
     });
     replies

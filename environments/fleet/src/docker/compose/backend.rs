@@ -104,7 +104,7 @@ impl UserContainers for ComposeHosts {
         let info = || self.run.engine.request(async |docker| docker.info().await);
         let lacks_quotas = kind == FaultKind::Cpu && info().is_ok_and(|info| info.cpu_cfs_quota == Some(false));
         let problem = "the docker engine cannot set CPU quotas: delegate the controller cpu to it, or run it as root";
-        Vec::from_iter(lacks_quotas.then(|| problem.to_string()))
+        lacks_quotas.then(|| problem.to_string()).into_iter().collect()
     }
 
     fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {

@@ -103,7 +103,12 @@ impl<'a> ComposeCommand<'a> {
         };
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
-            let lines = Vec::from_iter(errors.lines().map(str::trim).filter(|line| !line.is_empty()));
+            let lines: Vec<_> = errors
+                .lines()
+                .map(str::trim)
+                .filter(|line| !line.is_empty())
+                .into_iter()
+                .collect();
             let cause = lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ");
             bail!(
                 "`docker compose {}` failed for {}: {cause}",

@@ -30,14 +30,14 @@ pub(super) fn merged_files(settings: &Compose, variable: &dyn Fn(&str) -> Option
     let file = PathBuf::from(&settings.file);
     let folder = folder(settings);
     let further = match (&settings.files, listed_files(settings, variable)) {
-        (Some(files), _) => Vec::from_iter(files.iter().map(|name| folder.join(name))),
+        (Some(files), _) => files.iter().map(|name| folder.join(name)).collect::<Vec<_>>(),
         (None, Some(listed)) => return listed,
-        (None, None) if DEFAULT_NAMES.iter().any(|name| file.ends_with(name)) => Vec::from_iter(
-            OVERRIDE_NAMES
-                .map(|name| folder.join(name))
-                .into_iter()
-                .find(|path| path.is_file()),
-        ),
+        (None, None) if DEFAULT_NAMES.iter().any(|name| file.ends_with(name)) => OVERRIDE_NAMES
+            .map(|name| folder.join(name))
+            .into_iter()
+            .find(|path| path.is_file())
+            .into_iter()
+            .collect::<Vec<_>>(),
         (None, None) => Vec::new(),
     };
     [vec![file], further].concat()
@@ -51,7 +51,7 @@ fn listed_files(settings: &Compose, variable: &dyn Fn(&str) -> Option<String>) -
     let list = value("COMPOSE_FILE")?;
     let separator = value("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".into());
     let own = Path::new(&settings.file).canonicalize().ok()?;
-    let below = |base: &Path| Vec::from_iter(list.split(&separator).map(|name| base.join(name)));
+    let below = |base: &Path| list.split(&separator).map(|name| base.join(name)).collect::<Vec<_>>();
     let has_own = |files: &Vec<PathBuf>| {
         files
             .iter()
@@ -93,12 +93,11 @@ mod tests {
             let settings = serde_json::from_value(json!({"file": dir.path().join(file), "files": files})).unwrap();
             let variable = |name: &str| listed.filter(|_| name == "COMPOSE_FILE").map(String::from);
             let found = merged_files(&settings, &variable);
-            Vec::from_iter(
-                found
-                    .iter()
-                    .map(|path| path.strip_prefix(&dir).unwrap().to_str().unwrap()),
-            )
-            .join(" ")
+            found
+                .iter()
+                .map(|path| path.strip_prefix(&dir).unwrap().to_str().unwrap())
+                .collect::<Vec<_>>()
+                .join(" ")
         };
         assert_eq!(
             merged("compose.yaml", Value::Null, None),

@@ -37,9 +37,18 @@ pub(super) fn add(model: &mut Value, image: impl Fn(&str, &str) -> Result<ImageC
     for (key, service) in entries_mut(model, "services").filter(|(key, it)| it["labels"][HOST_LABEL] == key.as_str()) {
         let image = image(key, text(&service["image"]))?;
         // The model is a compose file, in which a dollar sign is doubled.
-        let escaped =
-            |words: Option<Vec<String>>| Vec::from_iter(words.iter().flatten().map(|it| it.replace('$', "$$")));
-        let own = |key: &str| Vec::from_iter(items(&service[key]).map(|word| text(word).to_string()));
+        let escaped = |words: Option<Vec<String>>| {
+            words
+                .iter()
+                .flatten()
+                .map(|it| it.replace('$', "$$"))
+                .collect::<Vec<_>>()
+        };
+        let own = |key: &str| {
+            items(&service[key])
+                .map(|word| text(word).to_string())
+                .collect::<Vec<_>>()
+        };
         let (mut command, arguments) = match (service["entrypoint"].is_null(), own("command")) {
             (true, own) if own.is_empty() => (escaped(image.entrypoint), escaped(image.cmd)),
             (true, own) => (escaped(image.entrypoint), own),
@@ -108,7 +117,7 @@ mod tests {
     fn entry_point(mut service: Value) -> String {
         service["labels"][HOST_LABEL] = json!("db");
         let mut model = json!({"services": {"db": service}});
-        let words = |text: &str| Some(Vec::from_iter(text.split(' ').map(String::from)));
+        let words = |text: &str| Some(text.split(' ').map(String::from).collect::<Vec<_>>());
         let image = ImageConfig {
             entrypoint: words("start"),
             cmd: words("serve $PORT"),
@@ -117,7 +126,12 @@ mod tests {
         };
         add(&mut model, |_, _| Ok(image.clone())).unwrap();
         assert!(model["services"]["db"].get("command").is_none());
-        Vec::from_iter(items(&model["services"]["db"]["entrypoint"]).skip(1).map(text)).join("|")
+        items(&model["services"]["db"]["entrypoint"])
+            .skip(1)
+            .map(text)
+            .into_iter()
+            .collect::<Vec<_>>()
+            .join("|")
     }
 
     #[test]

@@ -73,7 +73,12 @@ impl StartedProjects {
 
 /// `files` and `env_files` are absolute paths, separated by commas.
 fn read_project(name: &str, files: &str, env_files: Option<&String>) -> Result<Value> {
-    let list = |text: &str| Vec::from_iter(text.split(',').filter(|it| !it.is_empty()).map(String::from));
+    let list = |text: &str| {
+        text.split(',')
+            .filter(|it| !it.is_empty())
+            .map(String::from)
+            .collect::<Vec<_>>()
+    };
     let (first, further) = files.split_once(',').unwrap_or((files, ""));
     ensure!(first != "-", "Compose has read the project from its standard input");
     let settings = Compose {

@@ -268,7 +268,11 @@ impl Host {
                 .send(&self.run, command),
         };
         match send() {
-            Ok(proofs) => Ok(Vec::from_iter(proofs.into_iter().map(|proof| proof.observed)).join(", ")),
+            Ok(proofs) => Ok(proofs
+                .into_iter()
+                .map(|proof| proof.observed)
+                .collect::<Vec<_>>()
+                .join(", ")),
             Err(error) => (self.visitor.unless_ended(&self.run, error)).map(|()| Proof::PROCESS_ALREADY_DEAD.into()),
         }
     }
@@ -276,7 +280,7 @@ impl Host {
     /// Sets or removes the limit. The nemesis gives a host one such fault at a time.
     pub fn limit_cpu(&mut self, limit: Option<CpuLimit>) -> Result<String> {
         self.cpu_limit = limit;
-        for container in Vec::from_iter(self.all().cloned()) {
+        for container in self.all().cloned().collect::<Vec<_>>() {
             let current = self.quota(&container)?;
             self.written_quotas.entry(container.clone()).or_insert(current);
             if self.injects(FaultKind::Cpu) {

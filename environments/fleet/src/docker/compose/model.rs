@@ -119,7 +119,7 @@ impl Blueprint<'_> {
 
     /// Returns the services of the copy that stand for `service`.
     fn names_of(&self, service: &str) -> Vec<String> {
-        let hosts = Vec::from_iter(self.hosts_of(service).iter().map(Name::to_string));
+        let hosts: Vec<_> = self.hosts_of(service).iter().map(Name::to_string).collect();
         if hosts.is_empty() {
             vec![service.to_string()]
         } else {
@@ -188,11 +188,11 @@ impl Blueprint<'_> {
     /// Returns the links that replace `SERVICE` or `SERVICE:ALIAS`. A sidecar has the address of a host.
     fn links(&self, link: &str) -> Vec<String> {
         let (service, alias) = link.split_once(':').unwrap_or((link, link));
-        let sidecars = Vec::from_iter(
-            self.hosts_in_network_of(service)
-                .iter()
-                .map(|host| sidecar_of(host.as_str())),
-        );
+        let sidecars: Vec<_> = self
+            .hosts_in_network_of(service)
+            .iter()
+            .map(|host| sidecar_of(host.as_str()))
+            .collect();
         let targets = if sidecars.is_empty() {
             vec![service.to_string()]
         } else {
@@ -248,7 +248,7 @@ impl Blueprint<'_> {
             "entrypoint": IDLE, "healthcheck": {"disable": true}, "cap_add": ["NET_ADMIN"], "labels": {ROLE: SIDECAR},
             // Duplicated packets come from a TUN device, and would fail the reverse path filter.
             "sysctls": {"net.ipv4.conf.all.rp_filter": "0", "net.ipv4.conf.default.rp_filter": "0"},
-            "devices": Vec::from_iter(tun_device()),
+            "devices": tun_device().into_iter().collect::<Vec<_>>(),
             "volumes": [volume(PROGRAM_VOLUME, self.program_folder), volume(&sidecar_of(host.as_str()), STATE_FOLDER)],
         });
         let owner = self.project.network_owner(key);
@@ -282,7 +282,7 @@ impl Blueprint<'_> {
         let container = written.get("container_name").unwrap_or(&generated);
         let names = [&json!(key), &json!(host), container, &written["hostname"]];
         for (_, settings) in entries_mut(service, "networks") {
-            let mut aliases = Vec::from_iter(items(&settings["aliases"]).cloned());
+            let mut aliases: Vec<_> = items(&settings["aliases"]).cloned().collect();
             for name in names.into_iter().filter(|name| name.is_string()) {
                 aliases.extend((!aliases.contains(name)).then(|| name.clone()));
             }

@@ -106,7 +106,7 @@ pub(super) fn redirect(model: &mut Value, settings: &Compose, roots: &[PathBuf],
         if let Some((index, rest)) = roots.iter().enumerate().find_map(inside)
             && !stays_original(&path(value), settings)
         {
-            let copy = PathBuf::from_iter(folder.join(index.to_string()).join(rest).components());
+            let copy: PathBuf = folder.join(index.to_string()).join(rest).components().collect();
             *value = json!(copy.to_string_lossy().replace('$', "$$"));
         }
     });
@@ -119,7 +119,7 @@ pub(super) fn make_private(model: &mut Value, settings: &Compose, moves: &[Move]
         return Ok(());
     }
     let copier = Copier::start(run, &mut sources)?;
-    let patterns = Vec::from_iter(moves.iter().map(Move::pattern));
+    let patterns: Vec<_> = moves.iter().map(Move::pattern).collect();
     for (path, source) in sources.iter_mut().filter(|(_, source)| !source.is_missing) {
         let usage = copier.shell(r#"du -sk "$1" 2>/dev/null"#, &[&mounted(path)])?;
         let size = usage.split_whitespace().next().and_then(|size| size.parse().ok());

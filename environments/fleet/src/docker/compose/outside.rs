@@ -42,7 +42,9 @@ pub(super) fn check(model: &Value, settings: Option<&Settings>) -> Result<Option
 
 /// Returns `settings` with the names that the engine resolves inside the copy.
 fn with_own_names(model: &Value, settings: &Settings) -> Settings {
-    let mut names = Vec::from_iter(entries(&model["networks"]).map(|(_, it)| format!("*.{}", text(&it["name"]))));
+    let mut names: Vec<_> = entries(&model["networks"])
+        .map(|(_, it)| format!("*.{}", text(&it["name"])))
+        .collect();
     for (key, service) in entries(&model["services"]) {
         let aliases = entries(&service["networks"]).flat_map(|(_, network)| items(&network["aliases"]));
         let own = aliases
@@ -91,7 +93,7 @@ fn set_names(service: &mut Value, settings: &Settings) {
     // Older versions of Compose print a table.
     let written = &service["extra_hosts"];
     let table = entries(written).map(|(name, ip)| format!("{name}:{}", text(ip)));
-    let mut lines = Vec::from_iter(items(written).map(|line| text(line).to_string()).chain(table));
+    let mut lines: Vec<_> = items(written).map(|line| text(line).to_string()).chain(table).collect();
     lines.retain(|line| {
         let name = line.split(['=', ':']).next().unwrap_or_default();
         !settings.names.contains(&name.to_lowercase())

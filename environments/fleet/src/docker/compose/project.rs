@@ -14,13 +14,12 @@ pub struct Project(pub(super) Value);
 
 /// Returns the services that the key `candidates` names.
 fn named_candidates(settings: &Compose) -> Vec<&str> {
-    Vec::from_iter(
-        settings
-            .candidates
-            .iter()
-            .flat_map(|names| names.split(','))
-            .map(str::trim),
-    )
+    settings
+        .candidates
+        .iter()
+        .flat_map(|names| names.split(','))
+        .map(str::trim)
+        .collect()
 }
 
 impl Project {
@@ -48,7 +47,7 @@ impl Project {
             .chain(&settings.share.services)
             .find(|name| services.get(name).is_none())
         {
-            let known = Vec::from_iter(entries(&services).map(|(key, _)| key.as_str()));
+            let known: Vec<_> = entries(&services).map(|(key, _)| key.as_str()).collect();
             bail!(
                 "unknown service '{unknown}' in [compose]: expected {}",
                 known.join(", ")
@@ -183,7 +182,7 @@ impl Project {
         let words = ["entrypoint", "command"]
             .into_iter()
             .flat_map(|key| items(&self.service(service)[key]));
-        let command = Vec::from_iter(words.map(text)).join(" ");
+        let command = words.map(text).collect::<Vec<_>>().join(" ");
         ["sleep infinity", "tail -f /dev/null"]
             .iter()
             .any(|idle| command.trim_end().ends_with(idle))

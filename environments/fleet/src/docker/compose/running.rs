@@ -124,12 +124,11 @@ impl RunningProject {
         // The streams are attached before the start, so that no output is lost.
         let attach = |container: &Container| Ok((container.name.clone(), run.engine.output(&container.name)?));
         let mut outputs: BTreeMap<String, Output> = containers.iter().map(attach).collect::<Result<_>>()?;
-        let sidecars = Vec::from_iter(
-            settings
-                .containers
-                .iter()
-                .map(|it| sidecar_of(&container_of(&name, it.host))),
-        );
+        let sidecars: Vec<_> = settings
+            .containers
+            .iter()
+            .map(|it| sidecar_of(&container_of(&name, it.host)))
+            .collect();
         let startup = Startup {
             run: &run,
             project: &project,
@@ -152,16 +151,15 @@ impl RunningProject {
             let ended = startup.settle(&containers)?;
             Ok((
                 jobs_among(&ended, settings)?,
-                Vec::from_iter(ended.iter().map(|it| it.name.clone())),
+                ended.iter().map(|it| it.name.clone()).collect::<Vec<_>>(),
             ))
         };
         let is_done = AtomicBool::new(false);
         let (started, watched) = std::thread::scope(|scope| {
-            let watchers = Vec::from_iter(
-                gatekeepers
-                    .iter_mut()
-                    .map(|it| scope.spawn(|| it.watch(&run, &is_done))),
-            );
+            let watchers: Vec<_> = gatekeepers
+                .iter_mut()
+                .map(|it| scope.spawn(|| it.watch(&run, &is_done)))
+                .collect();
             let started = up();
             is_done.store(true, Ordering::Relaxed);
             let watched = watchers
@@ -174,7 +172,7 @@ impl RunningProject {
             let last_words = |it: &Container| Some(format!("\n  {}: {}", it.service, outputs[&it.name].last_line()?));
             anyhow!(
                 "{error:#}{}",
-                String::from_iter(containers.iter().filter_map(last_words))
+                containers.iter().filter_map(last_words).collect::<String>()
             )
         })?;
         containers.retain(|container| container.host.is_some() && !ended.contains(&container.name));
@@ -203,7 +201,7 @@ impl RunningProject {
     pub fn into_hosts(self, mut config: HostBackendConfig) -> Result<impl HostBackend + use<>> {
         config.run_id.clone_from(&self.run.id);
         let run = &self.run;
-        let names = Vec::from_iter(config.hosts.iter().map(|host| host.name));
+        let names: Vec<_> = config.hosts.iter().map(|host| host.name).collect();
         let remote = |name: &Name| {
             let sidecar = sidecar_of(&container_of(&project_name(&run.id), *name));
             let address = run.engine.address(&sidecar, &self.network)?;

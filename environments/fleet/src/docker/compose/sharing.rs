@@ -69,7 +69,9 @@ fn access_to_machine(service: &Value, settings: &Compose) -> Vec<String> {
         .into_iter()
         .chain(items(&service["volumes_from"]).map(|source| ("volumes_from", source)));
     let outside = modes.filter(|(_, value)| is_outside(value));
-    let mut found = Vec::from_iter(outside.map(|(key, value)| format!("`{key}: {}`", text(value))));
+    let mut found: Vec<_> = outside
+        .map(|(key, value)| format!("`{key}: {}`", text(value)))
+        .collect();
     let is_set = |key: &&str| !matches!(service[key], Value::Null | Value::Bool(false));
     found.extend(
         ["use_api_socket", "provider"]
@@ -102,7 +104,7 @@ fn rights_on_machine(service: &Value) -> Vec<String> {
         .chain(items(&service["pre_stop"]))
         .chain([service]);
     let is_privileged = commands.any(|it| it["privileged"] == true);
-    let mut found = Vec::from_iter(is_privileged.then(|| "`privileged`".to_string()));
+    let mut found: Vec<_> = is_privileged.then(|| "`privileged`".to_string()).into_iter().collect();
     let namespaces = ["uts", "cgroup"].into_iter().filter(|key| service[key] == "host");
     found.extend(namespaces.map(|key| format!("`{key}: host`")));
     let is_wide = |name: &&str| OVER_MACHINE.contains(&name.to_uppercase().trim_start_matches("CAP_"));
@@ -142,7 +144,11 @@ pub(super) fn check(model: &Value, settings: &Compose) -> Result<()> {
 /// and for each service with rights on the machine.
 pub(super) fn make_private(model: &mut Value, settings: &Compose) -> Vec<String> {
     let share = &settings.share;
-    let mut notes = Vec::from_iter(share.paths.iter().map(|path| format!("sharing the path {path}")));
+    let mut notes: Vec<_> = share
+        .paths
+        .iter()
+        .map(|path| format!("sharing the path {path}"))
+        .collect();
     let mut has_bridge = false;
     for (key, service) in entries_mut(model, "services") {
         let rights = rights_on_machine(service);

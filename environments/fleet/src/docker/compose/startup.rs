@@ -80,7 +80,7 @@ impl Startup<'_> {
         let mut last_ready = Instant::now();
         let mut was_ready = vec![false; containers.len()];
         loop {
-            let known = Vec::from_iter(containers.iter().zip(was_ready.iter().copied()));
+            let known: Vec<_> = containers.iter().zip(was_ready.iter().copied()).collect();
             let is_patient = last_ready.elapsed() < JOB_PATIENCE;
             let states = map_concurrently(&known, |(it, was_ready)| self.progress(it, is_patient && !was_ready));
             let mut ended = Vec::new();
@@ -169,7 +169,7 @@ impl Startup<'_> {
 fn has_listener(tables: &str) -> bool {
     tables
         .lines()
-        .any(|row| match Vec::from_iter(row.split_whitespace())[..] {
+        .any(|row| match row.split_whitespace().collect::<Vec<_>>()[..] {
             [_, local, ..] if local.starts_with("0B00007F:") => false,
             [_, _, _, "0A", ..] => true,
             [_, local, _, "07", ..] => local.split_once(':').is_some_and(|(_, port)| port < "8000"),

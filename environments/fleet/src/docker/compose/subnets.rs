@@ -101,7 +101,7 @@ pub(super) fn make_room(model: &mut Value, engine: &Engine) -> Result<(Vec<Move>
     while Instant::now() < deadline {
         if let Ok(turn) = UnixListener::bind_addr(&address) {
             let networks = networks_of(engine)?;
-            let taken = Vec::from_iter(networks.iter().map(|(subnet, ..)| *subnet));
+            let taken: Vec<_> = networks.iter().map(|(subnet, ..)| *subnet).collect();
             let stuck = match relocate(model, &taken, &routes()) {
                 Ok(moves) => return Ok((moves, Some(Turn(turn)))),
                 Err(stuck) => stuck,
@@ -176,7 +176,7 @@ fn add_missing_subnets(model: &mut Value) {
     let services = model["services"].clone();
     for (key, network) in entries_mut(model, "networks").filter(|(_, network)| **network == json!({})) {
         let address = |(_, service): (_, &Value)| text(&service["networks"][key]["ipv4_address"]).parse().ok();
-        let addresses = Vec::from_iter(entries(&services).filter_map(address).map(Ipv4Addr::to_bits));
+        let addresses: Vec<_> = entries(&services).filter_map(address).map(Ipv4Addr::to_bits).collect();
         if let Some(first) = addresses.first() {
             let free_bits = if addresses.iter().all(|other| other >> 8 == first >> 8) {
                 8
@@ -201,7 +201,7 @@ pub(super) fn relocate(model: &mut Value, taken: &[Subnet], routes: &[Subnet]) -
             continue;
         };
         let own = written.iter().chain(&current).filter_map(|text| Subnet::parse(text));
-        let avoided = Vec::from_iter(own.chain(taken.iter().chain(routes).copied()));
+        let avoided: Vec<_> = own.chain(taken.iter().chain(routes).copied()).collect();
         let (old, mut places) = places(&current[index], subnet).ok_or(subnet)?;
         places.retain(|(_, place)| avoided.iter().all(|other| !other.overlaps(*place)));
         // A list of allowed clients often names the whole private range.

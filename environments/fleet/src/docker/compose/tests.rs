@@ -17,7 +17,10 @@ fn hosts(services: Value, table: Value) -> Result<String, String> {
     let settings = settings(table);
     let names = Project::new(json!({"services": services}), &settings).and_then(|project| {
         let hosts = project.hosts(&settings)?.into_iter();
-        Ok(Vec::from_iter(hosts.map(|(name, count)| format!("{name}:{count}"))).join(" "))
+        Ok(hosts
+            .map(|(name, count)| format!("{name}:{count}"))
+            .collect::<Vec<_>>()
+            .join(" "))
     });
     names.map_err(|error| error.to_string())
 }
@@ -215,11 +218,10 @@ fn the_start_waits_only_for_services_that_may_be_jobs() {
     let doubtful = |table| {
         let settings = settings(table);
         let project = Project::new(json!({"services": services}), &settings).unwrap();
-        Vec::from_iter(
-            entries(&services)
-                .map(|(name, _)| name)
-                .filter(|name| project.may_end(name, &settings)),
-        )
+        entries(&services)
+            .map(|(name, _)| name)
+            .filter(|name| project.may_end(name, &settings))
+            .collect::<Vec<_>>()
     };
     assert_eq!(doubtful(json!({"candidates": "app"})), ["create"]);
     assert_eq!(doubtful(json!({"jobs": []})), [""; 0]);
@@ -363,7 +365,7 @@ fn mounts_of_one_folder_share_one_copy() {
 fn a_subnet_in_use_moves_with_its_addresses() {
     let moved = |subnet: &str, taken: &[&str], text: &str| {
         let mut model = json!({"networks": {"n": {"ipam": {"config": [{"subnet": subnet}]}}}, "command": [text]});
-        let taken = Vec::from_iter(taken.iter().map(|text| Subnet::parse(text).unwrap()));
+        let taken: Vec<_> = taken.iter().map(|text| Subnet::parse(text).unwrap()).collect();
         relocate(&mut model, &taken, &[Subnet::parse("172.31.0.0/16").unwrap()]).ok()?;
         let subnet = model["networks"]["n"]["ipam"]["config"][0]["subnet"].as_str()?;
         Some(format!("{subnet} {}", model["command"][0].as_str()?))
@@ -425,7 +427,10 @@ fn rights_on_the_machine_get_a_warning() {
     }});
     let notes = sharing::make_private(&mut model, &settings(json!({})));
     assert_eq!(
-        Vec::from_iter(notes.iter().filter_map(|note| note.split(',').next())),
+        notes
+            .iter()
+            .filter_map(|note| note.split(',').next())
+            .collect::<Vec<_>>(),
         [
             "warning: a has `privileged` and `uts: host` and `cgroup: host`",
             "warning: b has `privileged` and `cap_add: CAP_SYS_TIME`"

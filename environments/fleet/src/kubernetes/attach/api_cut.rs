@@ -18,7 +18,10 @@ pub(super) struct BlockedLinks(BTreeMap<Link, BTreeSet<Name>>);
 impl BlockedLinks {
     pub fn block(&mut self, links: &[Link], targets: &[Name]) {
         for link in links {
-            let chosen = Vec::from_iter([link.src, link.dst].into_iter().filter(|end| targets.contains(end)));
+            let chosen: Vec<_> = [link.src, link.dst]
+                .into_iter()
+                .filter(|end| targets.contains(end))
+                .collect();
             let known = self.0.entry(*link).or_default();
             if let [end] = chosen[..] {
                 known.insert(end);
@@ -71,19 +74,25 @@ pub(super) fn impairment(sockets: &[SocketAddr]) -> Impairment {
     } else {
         "ip6tables -w -t mangle"
     };
-    let rules = String::from_iter(sockets.iter().map(|socket| {
-        let ip = socket.ip();
-        let port = socket.port();
-        let add = format!("{tables} -A {CHAIN} -p tcp -j DROP");
-        format!("{add} -d {ip} --dport {port}; {add} -s {ip} --sport {port}; ")
-    }));
-    let attempts = String::from_iter(sockets.iter().map(|socket| {
-        format!(
-            "{{ timeout 1 bash -c ': </dev/tcp/{}/{}' && echo reached; }} & ",
-            socket.ip(),
-            socket.port()
-        )
-    }));
+    let rules: String = sockets
+        .iter()
+        .map(|socket| {
+            let ip = socket.ip();
+            let port = socket.port();
+            let add = format!("{tables} -A {CHAIN} -p tcp -j DROP");
+            format!("{add} -d {ip} --dport {port}; {add} -s {ip} --sport {port}; ")
+        })
+        .collect();
+    let attempts: String = sockets
+        .iter()
+        .map(|socket| {
+            format!(
+                "{{ timeout 1 bash -c ': </dev/tcp/{}/{}' && echo reached; }} & ",
+                socket.ip(),
+                socket.port()
+            )
+        })
+        .collect();
     let jumps = |verb: &str| format!("{tables} {verb} INPUT -j {CHAIN}; {tables} {verb} OUTPUT -j {CHAIN}");
     Impairment::Command(FaultCommands {
         inject: format!("set -e; {tables} -N {CHAIN}; {rules}{}", jumps("-I")),
@@ -98,13 +107,17 @@ mod tests {
 
     /// Each host is a letter, and each link is two letters.
     fn without_api(hosts: &str, links: &str, targets: &str) -> String {
-        let names = |text: &str| Vec::from_iter(text.chars().map(|c| c.to_string().parse::<Name>().unwrap()));
+        let names = |text: &str| {
+            text.chars()
+                .map(|c| c.to_string().parse::<Name>().unwrap())
+                .collect::<Vec<_>>()
+        };
         let links = links.split(' ').map(names).map(|ends| Link {
             src: ends[0],
             dst: ends[1],
         });
         let mut blocked = BlockedLinks::default();
-        let links = Vec::from_iter(links);
+        let links: Vec<_> = links.collect();
         blocked.block(&links, &names(targets));
         let cut = blocked.without_api(&names(hosts)).iter().map(Name::as_str).collect();
         blocked.unblock(&links);

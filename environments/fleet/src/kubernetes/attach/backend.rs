@@ -94,11 +94,11 @@ impl AttachedPods {
     /// Cuts the hosts from the API server that are not on its side, and reconnects the others.
     fn update_api_cuts(&self, state: &mut State) -> Result<Vec<Proof>, String> {
         let down = self.fleet.hosts_that_are_down();
-        let hosts = Vec::from_iter(state.pods.keys().copied());
+        let hosts: Vec<_> = state.pods.keys().copied().into_iter().collect();
         let wanted = &state.blocked.without_api(&hosts) - &down;
         let before = &std::mem::replace(&mut state.cut_from_api, wanted.clone()) - &down;
-        let cut = Vec::from_iter(&wanted - &before);
-        let joined = Vec::from_iter(&before - &wanted);
+        let cut: Vec<_> = (&wanted - &before).into_iter().collect();
+        let joined: Vec<_> = (&before - &wanted).into_iter().collect();
         let proofs = (cut
             .iter()
             .map(|host| Proof::new(host, "no connection to the API server opens")))

@@ -59,11 +59,10 @@ mod tests {
     #[test]
     fn each_line_passes_once_wherever_the_connection_breaks() {
         let times = ["00.1", "00.2", "01.5", "01.5", "02.1", "01.9", "02.1", "07.0", "08.0"];
-        let log = Vec::from_iter(
-            (0..)
-                .zip(times)
-                .map(|(n, time)| format!("2026-01-02T03:04:{time}Z {n}")),
-        );
+        let log: Vec<_> = (0..)
+            .zip(times)
+            .map(|(n, time)| format!("2026-01-02T03:04:{time}Z {n}"))
+            .collect();
         for (first, second) in (0..=log.len()).flat_map(|first| (0..=log.len()).map(move |second| (first, second))) {
             let mut position = LogPosition::after("2026-01-02T03:04:00.1Z");
             let mut read = String::new();

@@ -73,7 +73,7 @@ pub fn start(config: HostBackendConfig, plan: &Plan, is_signal: Option<IsSignal>
     let fleet = Fleet::start(config, remotes.into_iter().collect::<Result<_>>()?, None)?;
     let prepared = map_concurrently(&pods, |(host, pod)| tracers.prepare(*host, pod));
     prepared.into_iter().collect::<Result<()>>()?;
-    let pods = BTreeMap::from_iter(pods);
+    let pods: BTreeMap<_, _> = pods.into_iter().collect();
     Ok(ContainerHosts(AttachedPods::new(
         fleet, agents, tracers, pods, api, is_signal,
     )))

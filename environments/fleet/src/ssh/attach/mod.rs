@@ -40,11 +40,10 @@ const VAGRANT_POWER_CUT: &str = r#"export VAGRANT_CHECKPOINT_DISABLE=1
 
 /// Returns the tables of the plan that have units, the candidates first.
 fn tables(plan: &Plan) -> Vec<(HostRole, &DeployedProgram)> {
-    let mut tables = Vec::from_iter(
-        [HostRole::Candidate, HostRole::Server]
-            .into_iter()
-            .zip(plan.deploy.programs()),
-    );
+    let mut tables: Vec<_> = [HostRole::Candidate, HostRole::Server]
+        .into_iter()
+        .zip(plan.deploy.programs())
+        .collect();
     tables.retain(|(_, keys)| !keys.units.is_empty());
     tables
 }
@@ -60,14 +59,19 @@ fn selected_machines(plan: &Plan) -> Result<Vec<(usize, ListedMachine)>> {
     let check_patterns = |known: &[(&str, &[String])]| {
         let mut patterns = tables.iter().flat_map(|(_, keys)| &keys.machines);
         let unknown = patterns.find(|pattern| !known.iter().any(|(name, groups)| is_named(pattern, name, groups)));
-        let names = Vec::from_iter(known.iter().map(|(name, _)| *name)).join(", ");
+        let names = known.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
         unknown.map_or(Ok(()), |it| {
             bail!("machines has '{it}', which is no machine or group: expected one of {names}")
         })
     };
     if plan.environment == Environment::Vagrant {
         let vagrant::Machines { states, running } = vagrant::Machines::read(&vagrant::folder(&plan.vagrant)?)?;
-        check_patterns(&Vec::from_iter(states.iter().map(|(name, _)| (name.as_str(), &[][..]))))?;
+        check_patterns(
+            &states
+                .iter()
+                .map(|(name, _)| (name.as_str(), &[][..]))
+                .collect::<Vec<_>>(),
+        )?;
         for (name, state) in states.iter().filter(|(name, _)| is_selected(name, &[])) {
             ensure!(
                 state == vagrant::RUNNING,
@@ -79,9 +83,12 @@ fn selected_machines(plan: &Plan) -> Result<Vec<(usize, ListedMachine)>> {
         return Ok(selected.map(|machine| (position(&machine), machine)).collect());
     }
     let machines = listing::machines(&ssh_settings(plan))?;
-    check_patterns(&Vec::from_iter(
-        machines.iter().map(|it| (it.name.as_str(), &it.groups[..])),
-    ))?;
+    check_patterns(
+        &machines
+            .iter()
+            .map(|it| (it.name.as_str(), &it.groups[..]))
+            .collect::<Vec<_>>(),
+    )?;
     Ok(machines
         .into_iter()
         .enumerate()
@@ -110,11 +117,10 @@ fn examine(plan: &Plan, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Ve
     let surveys = map_concurrently(machines, |(machine, units)| {
         Survey::take(&machine.host, units, needs_mark).with_context(|| machine.name.clone())
     });
-    let errors = Vec::from_iter(
-        surveys
-            .iter()
-            .filter_map(|it| Some(format!("{:#}", it.as_ref().err()?))),
-    );
+    let errors: Vec<_> = surveys
+        .iter()
+        .filter_map(|it| Some(format!("{:#}", it.as_ref().err()?)))
+        .collect();
     ensure!(
         errors.is_empty(),
         "the run cannot attach to these machines:\n  {}",
@@ -130,11 +136,19 @@ fn examine(plan: &Plan, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Ve
 pub fn targets(plan: &Plan) -> Result<Vec<Machine>> {
     let tables = tables(plan);
     let listed = selected_machines(plan)?;
-    let tables_of = |it: &ListedMachine| Vec::from_iter(tables.iter().filter(|t| selects(t.1, &it.name, &it.groups)));
-    let wanted = Vec::from_iter(listed.iter().map(|(_, machine)| {
-        let units = tables_of(machine).into_iter().flat_map(|(_, keys)| keys.units.clone());
-        (machine, units.collect())
-    }));
+    let tables_of = |it: &ListedMachine| {
+        tables
+            .iter()
+            .filter(|t| selects(t.1, &it.name, &it.groups))
+            .collect::<Vec<_>>()
+    };
+    let wanted: Vec<_> = listed
+        .iter()
+        .map(|(_, machine)| {
+            let units = tables_of(machine).into_iter().flat_map(|(_, keys)| keys.units.clone());
+            (machine, units.collect())
+        })
+        .collect();
     let surveys = examine(plan, &wanted)?;
     let mut targets = Vec::<Machine>::new();
     for ((machine, units), survey) in wanted.iter().zip(&surveys) {
@@ -212,7 +226,11 @@ pub fn start(config: HostBackendConfig, plan: &Plan) -> Result<Arc<Fleet>> {
     let units = deploy.targets.iter().map(|target| target.units.clone());
     examine(
         plan,
-        &Vec::from_iter(machines.iter().map(|(_, machine)| machine).zip(units)),
+        &machines
+            .iter()
+            .map(|(_, machine)| machine)
+            .zip(units)
+            .collect::<Vec<_>>(),
     )?;
     let attach = |((position, machine), target): ((usize, ListedMachine), &Machine)| {
         let script = match &plan.ssh.reset_command {

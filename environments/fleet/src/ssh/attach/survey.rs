@@ -88,13 +88,12 @@ impl Survey {
             }
             _ => None,
         };
-        let addresses = Vec::from_iter(
-            facts
-                .get("addresses")
-                .unwrap_or_default()
-                .split(';')
-                .filter_map(address),
-        );
+        let addresses: Vec<_> = facts
+            .get("addresses")
+            .unwrap_or_default()
+            .split(';')
+            .filter_map(address)
+            .collect();
         ensure!(!addresses.is_empty(), "`ip address` shows no address: install iproute2");
         Ok(Survey {
             hostname: facts.get("hostname").unwrap_or_default().to_string(),
@@ -181,7 +180,10 @@ mod tests {
     use super::*;
 
     fn survey(unit: &str, addresses: &[&str]) -> Result<Survey> {
-        let addresses = String::from_iter(addresses.iter().map(|it| format!("2: {};", it.replace(' ', " inet "))));
+        let addresses: String = addresses
+            .iter()
+            .map(|it| format!("2: {};", it.replace(' ', " inet ")))
+            .collect();
         let lines = [
             "systemd",
             "cgroup2",
@@ -189,7 +191,12 @@ mod tests {
             &format!("addresses {addresses}"),
             "end",
         ];
-        let facts = Facts::parse(&String::from_iter(lines.map(|line| format!("{MARK}{line}\n"))))?;
+        let facts = Facts::parse(
+            &lines
+                .map(|line| format!("{MARK}{line}\n"))
+                .into_iter()
+                .collect::<String>(),
+        )?;
         Survey::of_facts(&facts, &["db".into()])
     }
 

@@ -169,6 +169,6 @@ fn receive_streams(stream: &UnixStream) -> io::Result<[OwnedFd; 3]> {
         return Err(io::ErrorKind::InvalidData.into());
     };
     // SAFETY: the descriptors are new and have no other owner.
-    let owned = Vec::from_iter(fds.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
+    let owned: Vec<_> = fds.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }).collect();
     owned.try_into().map_err(|_| io::ErrorKind::InvalidData.into())
 }

@@ -30,7 +30,7 @@ pub(super) fn remember(state: &StateDir, units: &[Unit]) -> Result<(), String> {
             let new = active.filter(|it| it.id != unit.id && found.insert(it.id.clone()));
             next = new.flat_map(|it| it.companions).collect();
         }
-        let written = fs::write(list_file(state, unit), Vec::from_iter(found).join("\n"));
+        let written = fs::write(list_file(state, unit), found.into_iter().collect::<Vec<_>>().join("\n"));
         written.map_err(|error| format!("failed to note the units that depend on {}: {error}", unit.id))?;
     }
     Ok(())
@@ -42,7 +42,7 @@ pub(super) fn start_with(
     units: &[Unit],
     start_units: impl FnOnce() -> Result<(), String>,
 ) -> Result<(), String> {
-    let names = Vec::from_iter(units.iter().flat_map(|unit| listed(state, unit)));
+    let names: Vec<_> = units.iter().flat_map(|unit| listed(state, unit)).collect();
     let mut companions = if names.is_empty() {
         Vec::new()
     } else {

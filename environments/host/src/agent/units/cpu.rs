@@ -34,7 +34,7 @@ pub(super) fn verify(units: &[Unit], limit: Option<CpuLimit>, timeout: Duration)
         Some((time.parse::<f64>().ok()? * 100.0 / period.parse::<f64>().ok()?).round())
     };
     let percent = limit.map(|limit| f64::from(limit.percent));
-    let running = Vec::from_iter(units.iter().filter(|unit| unit.main.is_some()).cloned());
+    let running: Vec<_> = units.iter().filter(|unit| unit.main.is_some()).cloned().collect();
     let is_limited = |unit: &Unit| share(unit) == percent || unit.processes().is_empty();
     match running.first() {
         None => Ok(Proof::PROCESS_ALREADY_DEAD.into()),

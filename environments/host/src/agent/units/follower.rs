@@ -53,7 +53,7 @@ fn run(settings: &str) -> Result<i32, Box<dyn Error>> {
             observed.pass(&units[0].invocation, &line)?;
         }
     }
-    let stopped = Vec::from_iter(units.iter().filter(|unit| unit.state != "active").cloned());
+    let stopped: Vec<_> = units.iter().filter(|unit| unit.state != "active").cloned().collect();
     start(&state, "start", &stopped)?;
     let mut late = Vec::new();
     let mut exit = None;

@@ -52,7 +52,7 @@ fn hit_marker(state: &StateDir, unit: &Unit) -> PathBuf {
 }
 
 fn ids(units: &[Unit]) -> String {
-    Vec::from_iter(units.iter().map(|unit| unit.id.as_str())).join(", ")
+    units.iter().map(|unit| unit.id.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 fn is_alive(process: &Process) -> bool {
@@ -78,7 +78,9 @@ pub(crate) fn restore(state: &StateDir, names: &[String], has_skewed_clocks: boo
     let has_drop_in = |unit: &Unit| DropIn::ALL.iter().any(|kind| kind.path(unit).exists());
     let must_start = |unit: &Unit| has_skewed_clocks || unit.state != "active" || unit.has_job;
     let is_changed = |unit: &&Unit| must_start(unit) || unit.is_frozen() || has_drop_in(unit);
-    let changes = Vec::from_iter((units.iter().filter(is_changed)).map(|unit| format!("the faults of {}", unit.id)));
+    let changes: Vec<_> = (units.iter().filter(is_changed))
+        .map(|unit| format!("the faults of {}", unit.id))
+        .collect();
     units.iter().try_for_each(|unit| unit.set_frozen(false))?;
     DropIn::remove(&DropIn::ALL, &units)?;
     units.retain(must_start);
@@ -201,7 +203,11 @@ impl Units {
             ProcessSignal::Terminate if process.as_str() == ALL_UNITS => self.stop(units),
             ProcessSignal::Terminate => self.mark_as_hit(units).and_then(|()| self.stop(units)),
             ProcessSignal::Continue if units.iter().any(|unit| hit_marker(&self.state, unit).exists()) => {
-                let stopping = Vec::from_iter(units.iter().filter(|unit| unit.state == "deactivating").cloned());
+                let stopping: Vec<_> = units
+                    .iter()
+                    .filter(|unit| unit.state == "deactivating")
+                    .cloned()
+                    .collect();
                 self.kill(&stopping, true)?;
                 let before = describe(units);
                 start(&self.state, "start", units).map(|()| format!("{before}, and was asked to start"))
@@ -237,8 +243,12 @@ impl Units {
     }
 
     fn kill(&mut self, units: &[Unit], sends_signal: bool) -> Result<String, String> {
-        let running = Vec::from_iter(units.iter().filter(|unit| !unit.processes().is_empty()).cloned());
-        let processes = Vec::from_iter(running.iter().flat_map(Unit::processes));
+        let running: Vec<_> = units
+            .iter()
+            .filter(|unit| !unit.processes().is_empty())
+            .cloned()
+            .collect();
+        let processes: Vec<_> = running.iter().flat_map(Unit::processes).collect();
         if sends_signal {
             // systemd kills the main process first, and a child that still runs could clean up, as that of keepalived
             // does. A kill must also work on a machine that cannot freeze.
@@ -272,7 +282,7 @@ impl Units {
             companions::remember(&self.state, units)?;
             systemctl(&["stop", "--no-block"], units)?;
         }
-        let now = Unit::read(&Vec::from_iter(units.iter().map(|unit| unit.id.clone())))?;
+        let now = Unit::read(&units.iter().map(|unit| unit.id.clone()).collect::<Vec<_>>())?;
         match now.iter().find(|unit| unit.state == "active" && !unit.has_job) {
             Some(unit) => Err(format!("systemd does not stop {}", unit.id)),
             None => Ok(format!("systemd stops {}", ids(units))),
@@ -280,7 +290,7 @@ impl Units {
     }
 
     fn freeze(&mut self, units: &[Unit]) -> Result<String, String> {
-        let running = Vec::from_iter(units.iter().filter(|unit| !unit.processes().is_empty()));
+        let running: Vec<_> = units.iter().filter(|unit| !unit.processes().is_empty()).collect();
         for unit in &running {
             self.frozen.insert(unit.id.clone(), unit.invocation.clone());
             unit.set_frozen(self.injects(FaultKind::Pause))?;
@@ -295,7 +305,7 @@ impl Units {
 
     fn verify_frozen(&self, units: &[Unit]) -> Result<String, String> {
         let is_hit = |unit: &&Unit| self.frozen.get(&unit.id) == Some(&unit.invocation) && unit.main.is_some();
-        let hit = Vec::from_iter(units.iter().filter(is_hit).cloned());
+        let hit: Vec<_> = units.iter().filter(is_hit).cloned().collect();
         match hit.iter().find(|unit| !unit.is_frozen()) {
             Some(unit) => Err(format!("{} is not frozen", unit.id)),
             None if hit.is_empty() => Ok(Proof::PROCESS_ALREADY_DEAD.into()),
@@ -341,5 +351,9 @@ fn check_control_groups(units: &[Unit]) -> Result<String, String> {
 }
 
 fn describe(units: &[Unit]) -> String {
-    Vec::from_iter(units.iter().map(|unit| format!("{} is {}", unit.id, unit.state))).join(", ")
+    units
+        .iter()
+        .map(|unit| format!("{} is {}", unit.id, unit.state))
+        .collect::<Vec<_>>()
+        .join(", ")
 }

@@ -16,7 +16,7 @@ const SHELLS: [&str; 3] = ["sh", "bash", "dash"];
 
 /// Runs `systemctl`, and returns its output.
 pub(super) fn systemctl<'a>(words: &[&str], units: impl IntoIterator<Item = &'a Unit>) -> Result<String, String> {
-    let ids = Vec::from_iter(units.into_iter().map(|unit| unit.id.as_str()));
+    let ids: Vec<_> = units.into_iter().map(|unit| unit.id.as_str()).collect();
     match ids.is_empty() {
         true => Ok(String::new()),
         false => run(&[words, &["--"], &ids].concat()),
@@ -63,9 +63,9 @@ pub(super) struct Unit {
 impl Unit {
     /// Returns the units with these names, in their order.
     pub fn read(names: &[String]) -> Result<Vec<Unit>, String> {
-        let names = Vec::from_iter(names.iter().map(String::as_str));
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
         let text = run(&[&["show", PROPERTIES, "--"], &names[..]].concat())?;
-        let units = Vec::from_iter(text.split("\n\n").map(Unit::parse));
+        let units: Vec<_> = text.split("\n\n").map(Unit::parse).collect();
         match units.len() == names.len() {
             true => Ok(units),
             false => Err(format!("systemd does not describe the units {}", names.join(", "))),
@@ -73,7 +73,7 @@ impl Unit {
     }
 
     fn parse(text: &str) -> Unit {
-        let values = BTreeMap::from_iter(text.lines().filter_map(|line| line.split_once('=')));
+        let values: BTreeMap<_, _> = text.lines().filter_map(|line| line.split_once('=')).collect();
         let value = |key: &str| values.get(key).copied().unwrap_or_default();
         let main = (value("MainPID").parse().ok()).and_then(|pid| ProcStat::from_pid(pid).ok());
         let group = value("ControlGroup").strip_prefix('/');
@@ -109,7 +109,7 @@ impl Unit {
     /// Returns `true` if the unit only waits for a container, whose processes are in another control group.
     pub fn runs_container(&self) -> bool {
         let name = |process: &Process| fs::read_to_string(format!("/proc/{}/comm", process.pid)).ok();
-        are_container_clients(&Vec::from_iter(self.processes().iter().filter_map(name)))
+        are_container_clients(&self.processes().iter().filter_map(name).collect::<Vec<_>>())
     }
 
     /// Returns the content of a file of the control group, or an empty text.
@@ -207,7 +207,8 @@ mod tests {
 
     #[test]
     fn a_unit_with_only_clients_of_an_engine_runs_a_container() {
-        let runs_container = |names: &str| are_container_clients(&Vec::from_iter(names.split(' ').map(String::from)));
+        let runs_container =
+            |names: &str| are_container_clients(&names.split(' ').map(String::from).collect::<Vec<_>>());
         assert!(runs_container("docker\n") && runs_container("sh docker docker-compose"));
         assert!(!runs_container("bash") && !runs_container("patroni docker") && !runs_container("conmon etcd"));
     }

@@ -57,7 +57,10 @@ pub fn arguments(command: &[String], search_path: &str) -> Vec<String> {
     let program = command.first().map_or("", String::as_str);
     let mut all = match program.contains('/') {
         true => vec![program.to_string()],
-        false => Vec::from_iter(search_path.split(':').map(|folder| format!("{folder}/{program}"))),
+        false => search_path
+            .split(':')
+            .map(|folder| format!("{folder}/{program}"))
+            .collect::<Vec<_>>(),
     };
     all.push(String::new());
     all.extend_from_slice(command);

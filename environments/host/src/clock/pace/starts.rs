@@ -26,7 +26,7 @@ pub(super) fn opens_stat(call: &Call, memory: &File) -> bool {
 /// The result never changes for one process, because programs identify a process by its start time.
 fn corrected(past: &Past, text: &str) -> Option<String> {
     let (name, fields) = text.rsplit_once(") ")?;
-    let mut fields = Vec::from_iter(fields.split(' ').map(String::from));
+    let mut fields: Vec<_> = fields.split(' ').map(String::from).collect();
     let start = fields.get(FIELD)?.parse::<i64>().ok()?.checked_mul(TICK)?;
     fields[FIELD] = ((start + past.lead_of_process(start)?) / TICK).to_string();
     Some(format!("{name}) {}", fields.join(" ")))

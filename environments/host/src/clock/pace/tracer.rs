@@ -260,8 +260,9 @@ impl Tracer {
                 .injected_calls
                 .extend(process.settings.keys().map(|key| InjectedCall::Repeat(*key)));
             let running = || self.threads.iter().filter(|(_, it)| it.pid == *pid && !it.is_stopped);
-            let mut wanted =
-                Vec::from_iter(running().filter(|(_, it)| matches!(it.inside, Some((_, Purpose::Wait(_))))));
+            let mut wanted: Vec<_> = running()
+                .filter(|(_, it)| matches!(it.inside, Some((_, Purpose::Wait(_)))))
+                .collect();
             if wanted.is_empty() && !process.injected_calls.is_empty() {
                 wanted.extend(running().next());
             }
@@ -274,7 +275,7 @@ impl Tracer {
 
     fn write_clocks(&mut self) {
         self.parameters = self.line.parameters(&self.skew);
-        for pid in Vec::from_iter(self.processes.keys().copied()) {
+        for pid in self.processes.keys().copied().into_iter().collect::<Vec<_>>() {
             self.write_clocks_of(pid);
         }
     }

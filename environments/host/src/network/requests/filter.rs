@@ -127,7 +127,7 @@ mod tests {
                        POST /apis/x/leases/a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n";
         let all = format!("{working}PUT /apis/x/leases/a?b=c HTTP/1.1\r\nContent-Length: 2\r\n\r\n{{}}");
         for size in 1..all.len() {
-            let parts = Vec::from_iter(all.as_bytes().chunks(size));
+            let parts: Vec<_> = all.as_bytes().chunks(size).collect();
             let (server, client, failed) =
                 filter(r#"{"answer":"429","method":"patch, put","path":"*/leases/a"}"#, &parts);
             assert_eq!((server.as_str(), failed), (working, 1), "{size}");
@@ -145,7 +145,7 @@ mod tests {
         for size in 1..all.len() {
             let (server, _, failed) = filter(
                 r#"{"answer":"read-only"}"#,
-                &Vec::from_iter(all.as_bytes().chunks(size)),
+                &all.as_bytes().chunks(size).collect::<Vec<_>>(),
             );
             let middle = server
                 .strip_prefix(get)
@@ -166,8 +166,8 @@ mod tests {
             let mut filter = Filter::new(fault.failing_requests().unwrap(), &failed);
             // The first 8 bytes show whether the protocol is that of PostgreSQL.
             let parts = [&request[..8]].into_iter().chain(request[8..].chunks(size));
-            let server = Vec::from_iter(parts.flat_map(|part| filter.pass_request(part).to_server));
-            let client = Vec::from_iter(reply.chunks(size).flat_map(|part| filter.pass_reply(part)));
+            let server: Vec<_> = parts.flat_map(|part| filter.pass_request(part).to_server).collect();
+            let client: Vec<_> = reply.chunks(size).flat_map(|part| filter.pass_reply(part)).collect();
             (server, client, failed.into_inner())
         };
         let whole = with_parts_of(usize::MAX);

@@ -28,7 +28,7 @@ pub fn statements(mut query: &[u8]) -> impl Iterator<Item = (&[u8], Statement)> 
             }
         }
         let text = query.split_off(..end).filter(|text| !text.is_empty())?;
-        Some((text, classify(&Vec::from_iter(tokens.iter().map(Vec::as_slice)))))
+        Some((text, classify(&tokens.iter().map(Vec::as_slice).collect::<Vec<_>>())))
     })
 }
 
@@ -109,8 +109,8 @@ mod tests {
             ("BEGIN /* READ WRITE */;", Other),
             ("SELECT 'open;", Other),
         ];
-        let query = String::from_iter(expected.map(|(text, _)| text));
+        let query: String = expected.map(|(text, _)| text).into_iter().collect();
         let found = statements(query.as_bytes()).map(|(text, kind)| (str::from_utf8(text).unwrap(), kind));
-        assert_eq!(Vec::from_iter(found), expected);
+        assert_eq!(found.collect::<Vec<_>>(), expected);
     }
 }

@@ -115,7 +115,7 @@ pub(super) fn java_store(pem: &[u8]) -> io::Result<Vec<u8>> {
         store.extend(der);
     }
     // The checksum covers the usual password and a constant of the format.
-    let password = Vec::from_iter("changeit".encode_utf16().flat_map(u16::to_be_bytes));
+    let password: Vec<_> = "changeit".encode_utf16().flat_map(u16::to_be_bytes).collect();
     let checksum = openssl::sha::sha1(&[&password[..], &b"Mighty Aphrodite"[..], &store[..]].concat());
     store.extend(checksum);
     Ok(store)

@@ -20,7 +20,7 @@ pub(super) fn serve(session: &mut Session, acceptor: &dyn Fn() -> io::Result<Acc
     loop {
         let line = String::from_utf8_lossy(&session.read_line(None)?).into_owned();
         let command = line.to_ascii_uppercase();
-        match Vec::from_iter(command.split_whitespace())[..] {
+        match command.split_whitespace().collect::<Vec<_>>()[..] {
             ["EHLO", ..] => {
                 let tls = if session.is_encrypted { "" } else { "250-STARTTLS\r\n" };
                 session.send(&format!(

@@ -41,14 +41,17 @@ fn each_complete_request_gets_the_nearest_answer() {
         POST /v1/x HTTP/1.1\nHost: a.test\nExpect: 100-continue\nTransfer-Encoding: chunked\n\n1\nc\n1\nd\n0\n\n\
         HEAD /v1/x HTTP/1.1\nHost: a.test\n\n\
         POST /cut HTTP/1.1\nContent-Length: 2\n\na");
-    let statuses = Vec::from_iter(output.split("HTTP/1.1 ").skip(1).map(|it| &it[..3]));
+    let statuses: Vec<_> = output.split("HTTP/1.1 ").skip(1).map(|it| &it[..3]).collect();
     assert_eq!(statuses, ["201", "100", "402", "200"]);
     assert!(
         output.contains("\r\n\r\nyes") && output.ends_with("\r\n\r\n"),
         "{output}"
     );
     assert_eq!(
-        Vec::from_iter(requests.iter().map(|it| (it.line.as_str(), it.is_accepted))),
+        requests
+            .iter()
+            .map(|it| (it.line.as_str(), it.is_accepted))
+            .collect::<Vec<_>>(),
         [
             ("POST a.test/v1/paid?a ab", true),
             ("POST a.test/v1/x cd", false),
@@ -76,10 +79,15 @@ fn a_mail_counts_at_its_end_and_is_decoded() {
         Subject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\nContent-Transfer-Encoding: quoted-printable\n\n..no=3D7\n.\n\
         DATA\nRCPT TO:<z@a>\nDATA\nSubject: cut\n";
     let (output, mails, _) = talk(input, |session| smtp::serve(session, &|| unreachable!()));
-    let codes = Vec::from_iter(output.lines().map(|line| &line[..3])).join(" ");
+    let codes = output
+        .lines()
+        .map(|line| &line[..3])
+        .into_iter()
+        .collect::<Vec<_>>()
+        .join(" ");
     assert_eq!(codes, "220 250 334 334 235 250 250 250 354 250 503 250 354");
     assert_eq!(
-        Vec::from_iter(mails.iter().map(|it| it.line.as_str())),
+        mails.iter().map(|it| it.line.as_str()).collect::<Vec<_>>(),
         ["MAIL a.test to x@a,y@a Grüße .no=7"]
     );
 }
@@ -95,7 +103,7 @@ fn the_relay_delivers_early_reports_and_names_its_own_end() {
     outbox.connect(ours);
     assert!(outbox.send(&Report::Resolved("late".into())));
     drop(outbox);
-    let reports = Vec::from_iter(reports);
+    let reports: Vec<_> = reports.into_iter().collect();
     assert!(matches!(&reports[..], [Report::Resolved(first), _, Report::Unread(end)] if first == "early" && end.lost));
 }
 
@@ -103,7 +111,9 @@ fn the_relay_delivers_early_reports_and_names_its_own_end() {
 fn a_program_keeps_its_own_authorities_and_options() {
     let own = json!({"NODE_EXTRA_CA_CERTS": "/db.pem", "SSL_CERT_FILE": "/etc/ssl/cert.pem",
         "JAVA_TOOL_OPTIONS": "-Xmx1g", "PYTHONPATH": "lib"});
-    let added = std::collections::BTreeMap::from_iter(variables("/f", |name| own[name].as_str().map(String::from)));
+    let added: std::collections::BTreeMap<_, _> = variables("/f", |name| own[name].as_str().map(String::from))
+        .into_iter()
+        .collect();
     assert!(!added.contains_key("NODE_EXTRA_CA_CERTS") && added["SSL_CERT_FILE"].starts_with("/f/"));
     assert!(added["JAVA_TOOL_OPTIONS"].ends_with(".jks -Xmx1g"));
     assert_eq!(added["PYTHONPATH"], "/f/.splitbrain-python:lib");

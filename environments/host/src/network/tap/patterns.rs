@@ -106,7 +106,12 @@ impl Patterns {
         let mut found = BTreeMap::<Match, Rows>::new();
         for (row, key) in request.keyed_rows() {
             let matches = self.matches(&row);
-            let is_alone = BTreeSet::from_iter(matches.iter().map(|(_, groups)| &groups[..2])).len() == 1;
+            let is_alone = matches
+                .iter()
+                .map(|(_, groups)| &groups[..2])
+                .collect::<BTreeSet<_>>()
+                .len()
+                == 1;
             for one in matches {
                 let own = found.entry(one).or_default();
                 own.count += 1;

@@ -99,7 +99,7 @@ impl Reader {
 
     /// Forgets the ended connections first, and then those that have been silent longest.
     fn limit_connections(&mut self, now: Nanos) {
-        let mut flows = Vec::from_iter(std::mem::take(&mut self.flows));
+        let mut flows: Vec<_> = std::mem::take(&mut self.flows).into_iter().collect();
         flows.sort_by_key(|(_, flow)| (flow.is_open(), !flow.is_done(), flow.last_seen));
         for (_, mut flow) in flows.drain(..flows.len() - MAX_CONNECTIONS) {
             match flow.is_open() {

@@ -116,7 +116,10 @@ impl Link {
 }
 
 fn command(line: &str) -> String {
-    let words = Vec::from_iter(line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())));
+    let words: Vec<_> = line
+        .split(' ')
+        .map(|word| format!("${}\r\n{word}\r\n", word.len()))
+        .collect();
     format!("*{}\r\n{}", words.len(), words.concat())
 }
 
@@ -415,7 +418,7 @@ fn a_fault_catches_a_transaction_at_its_commit_and_no_write_that_has_passed() {
     assert_eq!(caught, [false, false, true]);
     link.send(IN, ACK, ":1\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n");
     assert_eq!(
-        Vec::from_iter(link.writes().iter().map(|write| write.fault)),
+        link.writes().iter().map(|write| write.fault).collect::<Vec<_>>(),
         [None, Some(7)]
     );
 }
@@ -449,7 +452,7 @@ fn a_step_has_no_values_and_a_commit_has_the_name_of_its_last_change() {
         _ => None,
     });
     assert_eq!(
-        Vec::from_iter(steps),
+        steps.collect::<Vec<_>>(),
         ["SET lock:*", "EVALSHA lock:* (012345)", "EXEC of DEL lease"]
     );
 }

@@ -21,7 +21,7 @@ pub(super) fn signal(view: View) -> Option<Signal> {
         }
     }
     // If several hosts have further addresses of their own, these are probably fixed.
-    let owners = BTreeSet::from_iter(holders.values().filter(|hosts| hosts.len() == 1).flatten());
+    let owners: BTreeSet<_> = holders.values().filter(|hosts| hosts.len() == 1).flatten().collect();
     let of_address = |address: &IpAddr| {
         let mut signal = Signal::new(Default::default(), Rank::Stated);
         signal.observe.address = Some(*address);

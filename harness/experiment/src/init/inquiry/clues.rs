@@ -85,7 +85,7 @@ fn field_clue(survey: &Survey, host: Name, since: Nanos, field: (&str, &Selector
     let (url, place) = field;
     let end = survey.before_fault().end;
     let value_of = |host| survey.value(host, field, end).map_or("", |(_, value)| value);
-    let others = BTreeSet::from_iter(survey.hosts().filter(|other| *other != host).map(value_of));
+    let others: BTreeSet<_> = survey.hosts().filter(|other| *other != host).map(value_of).collect();
     let is_unique = others.len() == 1 && !others.contains(value);
     if !is_unique || value.is_empty() || survey.value(host, field, end) != Some((since, value)) {
         return None;

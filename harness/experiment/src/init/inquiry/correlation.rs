@@ -60,8 +60,8 @@ pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
             let mut grants = view.grants();
             grants.find(|it| it.explains((reign.start, reign.host)) && contains_word(&it.key, &reign.key))
         };
-        let grants = Vec::from_iter(timeline.reigns.iter().filter_map(named));
-        let keys = BTreeSet::from_iter(timeline.reigns.iter().map(|reign| &reign.key));
+        let grants: Vec<_> = timeline.reigns.iter().filter_map(named).collect();
+        let keys: BTreeSet<_> = timeline.reigns.iter().map(|reign| &reign.key).collect();
         let is_named = nearly_all(timeline.reigns.iter().map(|reign| named(reign).is_some()));
         let lock = is_named
             .then(|| Lock::of(&grants))
@@ -70,10 +70,12 @@ pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
     }
     let starts = match (&signal.field, &signal.observe.elected) {
         (None, Some(elected)) => timeline.matches(elected),
-        _ => Vec::from_iter((timeline.reigns.chunk_by(|a, b| a.host == b.host)).map(|own| (own[0].start, own[0].host))),
+        _ => (timeline.reigns.chunk_by(|a, b| a.host == b.host))
+            .map(|own| (own[0].start, own[0].host))
+            .collect::<Vec<_>>(),
     };
-    let keys = BTreeSet::from_iter(view.grants().map(|it| &it.key));
-    let of_key = |key: &String| Vec::from_iter(view.grants().filter(|it| it.key == *key));
+    let keys: BTreeSet<_> = view.grants().map(|it| &it.key).collect();
+    let of_key = |key: &String| view.grants().filter(|it| it.key == *key).collect::<Vec<_>>();
     let locks = keys.into_iter().take(MAX_KEYS).map(of_key);
     let fitting = locks.filter(|grants| correspond(&starts, grants, view.now()));
     fitting.map(|grants| Lock::of(&grants)).min_by_key(|lock| !lock.expires)
@@ -81,8 +83,8 @@ pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
 
 /// Returns the locks of keys that the server knows only by a number, if there is one lock and one grant for each.
 fn unnamed_locks(timeline: &Timeline, keys: usize) -> Option<Lock> {
-    let starts = Vec::from_iter(timeline.reigns.iter().map(|reign| (reign.start, reign.host)));
-    let grants = Vec::from_iter(timeline.view.grants());
+    let starts: Vec<_> = timeline.reigns.iter().map(|reign| (reign.start, reign.host)).collect();
+    let grants: Vec<_> = timeline.view.grants().into_iter().collect();
     let is_alike = grants.len().abs_diff(starts.len()) * 10 <= starts.len();
     let fits = timeline.signal.has_keys() && is_alike && correspond(&starts, &grants, timeline.view.now());
     Some(Lock::of(&grants)).filter(|lock| fits && lock.keys.len() == keys)

@@ -18,7 +18,7 @@ const MAX_GUESSES: usize = 12;
 /// Returns the signals of a known server, or `None` for any other program. A probe counts even before it fits, because
 /// its servers may still start. `probes` are in the order of preference.
 pub(super) fn of_known_server(view: View, probes: &[Probe]) -> Option<Vec<Signal>> {
-    let mut found = Vec::from_iter(probes.iter().filter_map(|probe| of_probe(probe, view)));
+    let mut found: Vec<_> = probes.iter().filter_map(|probe| of_probe(probe, view)).collect();
     let lines = (view.lines()).find_map(|(.., line)| known::lines(line).filter(|known| known.is_complete));
     found.extend(lines.map(Signal::of_library));
     let answers =
@@ -32,7 +32,7 @@ pub(super) fn of_known_server(view: View, probes: &[Probe]) -> Option<Vec<Signal
 /// Returns the lines and fields that fit the recording so far, the best one first.
 pub(super) fn guesses(view: View) -> Vec<Signal> {
     let statements = Statements::new(view);
-    let mut found = Vec::from_iter(addresses::signal(view));
+    let mut found: Vec<_> = addresses::signal(view).into_iter().collect();
     let asked = found.len();
     found.extend(statements.signals());
     let stated = statements.election_patterns();
@@ -61,7 +61,12 @@ pub(super) fn guesses(view: View) -> Vec<Signal> {
 /// Adds the signals that follow the grants, with the step-downs of `episodes`, and puts the confirmed ones first.
 pub(super) fn add_correlated(signals: &mut Vec<Signal>, view: View, statements: &Statements, episodes: &[Episode]) {
     for signal in correlation::signals(view, statements, |plain| turns::with_release(plain, view, statements)) {
-        let starts = |it: &Signal| Vec::from_iter(it.reigns(view).into_iter().map(|it| (it.start, it.host, it.key)));
+        let starts = |it: &Signal| {
+            it.reigns(view)
+                .into_iter()
+                .map(|it| (it.start, it.host, it.key))
+                .collect::<Vec<_>>()
+        };
         let signal = (episodes.iter()).fold(signal, |signal, episode| with_step_down(&signal, view, episode));
         let is_known = |known: &Signal| known.is_released == signal.is_released && starts(known) == starts(&signal);
         match signals.iter().position(is_known) {
@@ -100,7 +105,12 @@ fn with_true_step_downs(timeline: &Timeline) -> Signal {
         work.iter().any(|(time, own)| *own == host && period.contains(time))
     };
     let is_kept = |line: &&str| !words::is_only_error(line) || !timeline.matches(line).iter().any(works_on);
-    let mut kept = Vec::from_iter(observe.deposed.iter().flat_map(|it| it.split('|')).filter(is_kept));
+    let mut kept: Vec<_> = observe
+        .deposed
+        .iter()
+        .flat_map(|it| it.split('|'))
+        .filter(is_kept)
+        .collect();
     let is_in_reign = |(time, host): (Nanos, Name)| {
         (timeline.reigns.iter()).any(|it| it.host == host && (it.start..it.end).contains(&time))
     };
@@ -122,8 +132,8 @@ fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
     };
     let port = |(host, text): (Name, &str)| Some((host, text.rsplit_once(':')?.1.parse().ok()?));
     let (address, first) = facts(Fact::Address).next()?.1.rsplit_once(':')?;
-    let mut ports = BTreeMap::from_iter(facts(Fact::Address).filter_map(port));
-    let port = match BTreeSet::<&u16>::from_iter(ports.values()).len() {
+    let mut ports: BTreeMap<_, _> = facts(Fact::Address).filter_map(port).collect();
+    let port = match ports.values().into_iter().collect::<BTreeSet<&u16>>().len() {
         1 => first,
         _ => "{port}",
     };
@@ -144,7 +154,7 @@ fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
     }
     if let (Some(scheme), Some(url)) = (&probe.sharded, &mut signal.client) {
         let seed = |(host, address): (Name, &str)| Some(format!("{host}:{}", address.rsplit_once(':')?.1));
-        let seeds = Vec::from_iter(facts(Fact::Address).filter_map(seed)).join(",");
+        let seeds = facts(Fact::Address).filter_map(seed).collect::<Vec<_>>().join(",");
         let rest = url.split_once("://")?.1.replace(&format!("{{name}}:{port}"), &seeds);
         *url = format!("{scheme}://{rest}");
         signal.holders = facts(Fact::Role)
@@ -228,12 +238,12 @@ pub(super) fn add_work(signal: &mut Signal, lines: &[String], view: View, episod
         return;
     }
     let timeline = Timeline::new(signal, view);
-    let own = Vec::from_iter(signal.observe.elected.iter().chain(&signal.observe.deposed));
-    let own = Vec::from_iter(own.into_iter().flat_map(|pattern| timeline.matches(pattern)));
+    let own: Vec<_> = signal.observe.elected.iter().chain(&signal.observe.deposed).collect();
+    let own: Vec<_> = own.into_iter().flat_map(|pattern| timeline.matches(pattern)).collect();
     let work = lines.iter().find(|pattern| {
         let all = timeline.matches(pattern);
-        let lines = Vec::from_iter(all.iter().copied().filter(|line| timeline.is_of_leader(line)));
-        let hosts = BTreeSet::from_iter(lines.iter().map(|(_, host)| host));
+        let lines: Vec<_> = all.iter().copied().filter(|line| timeline.is_of_leader(line)).collect();
+        let hosts: BTreeSet<_> = lines.iter().map(|(_, host)| host).collect();
         let is_frequent = lines.len() > timeline.reigns.len();
         let is_own = lines.iter().all(|line| own.contains(line));
         // What a leader logs only in a fault is its reaction to that fault.

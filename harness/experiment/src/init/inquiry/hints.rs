@@ -148,11 +148,20 @@ impl Told {
                 .requests
                 .iter()
                 .filter(|it| is_work && view.hosts.contains(&it.1));
-            let texts = Vec::from_iter(view.lines().map(|it| it.2).chain(requests.map(|it| it.2.line.as_str())));
+            let texts: Vec<_> = view
+                .lines()
+                .map(|it| it.2)
+                .chain(requests.map(|it| it.2.line.as_str()))
+                .collect();
             if Regex::new(&pattern(hint, false)).is_ok_and(|own| texts.iter().any(|it| own.is_match(it))) {
                 return None;
             }
-            let mut shapes = Vec::from_iter(BTreeMap::from_iter(texts.into_iter().map(|it| (line_shape(it), it))));
+            let mut shapes: Vec<_> = texts
+                .into_iter()
+                .map(|it| (line_shape(it), it))
+                .collect::<BTreeMap<_, _>>()
+                .into_iter()
+                .collect();
             let wanted = line_shape(hint);
             shapes.sort_by_cached_key(|(shape, _)| {
                 let distance = |word| shape.split(' ').map(|it| strsim::osa_distance(word, it)).min();

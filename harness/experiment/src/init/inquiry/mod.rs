@@ -130,7 +130,7 @@ impl Inquiry {
             let Some(service) = untried.find(|service| !is_tried(service.hosts[0])) else {
                 // Single hosts may still turn out to be one cluster.
                 let is_over = !self.findings.is_empty() || recording.now > ready + Nanos::secs(20);
-                return Vec::from_iter(is_over.then_some(Step::Finish));
+                return is_over.then_some(Step::Finish).into_iter().collect();
             };
             if self.trial.as_ref().is_none_or(|(trial, _)| trial.service != service) {
                 let since = self.findings.last().map_or(ready, |_| recording.now);

@@ -68,7 +68,7 @@ impl<'a> Timeline<'a> {
             let time = new.start + tolerance;
             let lasts = |it: &Reign| it.end > time && time <= self.view.now();
             let rivals = (self.reigns[..=n].iter()).filter(|it| it.key == new.key && lasts(it) && counts(it, time));
-            let hosts = Vec::from_iter(rivals.map(|reign| reign.host));
+            let hosts: Vec<_> = rivals.map(|reign| reign.host).collect();
             (hosts.len() > self.signal.holders).then_some(hosts)
         })
     }
@@ -100,7 +100,12 @@ impl<'a> Timeline<'a> {
     /// Returns `true` if only leaders logged `lines`, and old leaders that have run since their fault. An old leader
     /// that works on is the bug that a run must find.
     pub fn is_work(&self, lines: &[(Nanos, Name)], episodes: &[Episode]) -> bool {
-        let ends = Vec::from_iter(self.view.entries().filter(|(.., entry)| entry.is_none()));
+        let ends: Vec<_> = self
+            .view
+            .entries()
+            .filter(|(.., entry)| entry.is_none())
+            .into_iter()
+            .collect();
         lines.iter().all(|&(time, host)| {
             let has_ended = |since| ends.iter().any(|end| end.1 == host && (since..time).contains(&end.0));
             let is_old_leader = |it: &Episode| it.leader == host && it.start <= time && !has_ended(it.start);
@@ -126,7 +131,7 @@ impl<'a> Timeline<'a> {
         let hosts = self.crowd(TOLERANCE, |reign, time| {
             period.contains(&time) && !is_disturbed(reign.host, time)
         })?;
-        Some(Vec::from_iter(hosts.iter().map(Name::as_str)).join(" and "))
+        Some(hosts.iter().map(Name::as_str).collect::<Vec<_>>().join(" and "))
     }
 
     /// Returns why the signal does not hold in a period with these episodes. `all` also has the earlier episodes.

@@ -29,7 +29,10 @@ pub(super) fn sort_by_grants(signals: &mut [Signal], view: View) {
         signal.lock = lock_of(signal, view);
     }
     let released = signals.iter().filter(|it| it.is_released);
-    let passed = BTreeSet::from_iter(released.flat_map(|it| &it.lock).flat_map(|lock| lock.keys.clone()));
+    let passed: BTreeSet<_> = released
+        .flat_map(|it| &it.lock)
+        .flat_map(|lock| lock.keys.clone())
+        .collect();
     signals.sort_by_key(|signal| {
         let is_asked = signal.library.is_some() && signal.field.is_some();
         let is_stated = signal.rank >= Rank::Stated;
@@ -89,16 +92,16 @@ pub(super) fn activities(service_recording: ServiceRecording<'_>) -> Vec<Activit
     // The name of a lock is a path, or it begins with that of its table.
     let names = service_recording.view.grants().map(|it| family(&it.key));
     let names = names.map(|name| name.split('/').next().filter(|it| !it.is_empty()).unwrap_or(name));
-    let locks = BTreeSet::from_iter(names.filter(|name| name.len() > 2));
-    let mut all = Vec::from_iter(
-        (0..service_recording.tracks.all.len()).filter_map(|id| Activity::new(id, service_recording, &locks)),
-    );
+    let locks: BTreeSet<_> = names.filter(|name| name.len() > 2).collect();
+    let mut all: Vec<_> = (0..service_recording.tracks.all.len())
+        .filter_map(|id| Activity::new(id, service_recording, &locks))
+        .collect();
     // Only the holder sends the variant of a statement that renews its lock.
-    let locking = Vec::from_iter(
-        all.iter()
-            .filter(|it| it.is_locking && !it.track.is_variant)
-            .map(|it| it.track),
-    );
+    let locking: Vec<_> = all
+        .iter()
+        .filter(|it| it.is_locking && !it.track.is_variant)
+        .map(|it| it.track)
+        .collect();
     for variant in all.iter_mut().filter(|it| it.track.is_variant) {
         let example = variant.track.example();
         variant.is_locking |= locking.iter().any(|it| it.regex.is_match(example));
@@ -106,7 +109,7 @@ pub(super) fn activities(service_recording: ServiceRecording<'_>) -> Vec<Activit
     for position in 0..all.len() {
         all[position].is_turn = takes_turns(&all[position], &all, service_recording);
     }
-    let attempts = BTreeSet::from_iter(all.iter().filter(|it| is_attempt(it, &all)).map(|it| it.id));
+    let attempts: BTreeSet<_> = all.iter().filter(|it| is_attempt(it, &all)).map(|it| it.id).collect();
     all.sort_by_cached_key(|it| {
         let track = it.track;
         let example = it.track.example();

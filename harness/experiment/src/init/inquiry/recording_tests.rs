@@ -94,13 +94,13 @@ fn each_recording_gives_its_plan() {
             .find(|text| !holds(text))
             .map(|text| format!("{name} needs {text}:\n{found}\n"))
     };
-    let all = Vec::from_iter(&expected);
+    let all: Vec<_> = expected.iter().collect();
     let check = &check;
     let wrong: String = std::thread::scope(|scope| {
-        let parts = Vec::from_iter(
-            all.chunks(16)
-                .map(|part| scope.spawn(move || String::from_iter(part.iter().copied().filter_map(check)))),
-        );
+        let parts: Vec<_> = all
+            .chunks(16)
+            .map(|part| scope.spawn(move || part.iter().copied().filter_map(check).collect::<String>()))
+            .collect();
         parts.into_iter().map(|part| part.join().unwrap()).collect()
     });
     assert!(wrong.is_empty() && !expected.is_empty(), "{wrong}");

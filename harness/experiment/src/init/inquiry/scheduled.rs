@@ -85,14 +85,13 @@ impl TickSurvey {
     /// Returns the lines of `pattern`, if they follow each tick, at most once on each host and with a key of its own.
     fn runs(&self, pattern: &str) -> Option<Vec<&Line>> {
         let regex = Regex::new(pattern).ok()?;
-        let lines = Vec::from_iter(self.lines.iter().filter(|it| regex.is_match(&it.text)));
-        let keys = BTreeSet::from_iter(
-            lines
-                .iter()
-                .filter_map(|it| Some(regex.captures(&it.text)?.name("key")?.as_str())),
-        );
-        let is_regular = BTreeSet::from_iter(lines.iter().map(|it| it.tick)).len() == TICKS
-            && BTreeSet::from_iter(lines.iter().map(|it| (it.tick, it.host))).len() == lines.len()
+        let lines: Vec<_> = self.lines.iter().filter(|it| regex.is_match(&it.text)).collect();
+        let keys: BTreeSet<_> = lines
+            .iter()
+            .filter_map(|it| Some(regex.captures(&it.text)?.name("key")?.as_str()))
+            .collect();
+        let is_regular = lines.iter().map(|it| it.tick).collect::<BTreeSet<_>>().len() == TICKS
+            && lines.iter().map(|it| (it.tick, it.host)).collect::<BTreeSet<_>>().len() == lines.len()
             && (keys.is_empty() || keys.len() == TICKS);
         is_regular.then_some(lines)
     }
@@ -105,13 +104,15 @@ impl TickSurvey {
             .lines
             .iter()
             .filter(|it| it.tick == 0 && seen.insert(Phrase::whole(&it.text)));
-        Vec::from_iter(first.filter_map(|line| {
-            let mut phrases = Phrase::choices(&line.text, |_| Rank::Unrelated).into_iter();
-            phrases.find_map(|(_, phrase)| {
-                let pattern = phrase.pattern() + key;
-                self.runs(&pattern).map(|lines| (pattern, lines))
+        first
+            .filter_map(|line| {
+                let mut phrases = Phrase::choices(&line.text, |_| Rank::Unrelated).into_iter();
+                phrases.find_map(|(_, phrase)| {
+                    let pattern = phrase.pattern() + key;
+                    self.runs(&pattern).map(|lines| (pattern, lines))
+                })
             })
-        }))
+            .collect()
     }
 
     /// Returns the job with the time of its lock, or notes that say why there is none.
@@ -125,7 +126,11 @@ impl TickSurvey {
         let statements = self.statements();
         let says = |lines: &[&Line]| message(&lines[0].text);
         let mut starts = match &named {
-            Some(pattern) => Vec::from_iter(self.runs(pattern).map(|lines| (pattern.clone(), lines))),
+            Some(pattern) => self
+                .runs(pattern)
+                .map(|lines| (pattern.clone(), lines))
+                .into_iter()
+                .collect::<Vec<_>>(),
             None => statements.clone(),
         };
         // A line of several replicas can also be that of a scheduler which then fails to get the lock.

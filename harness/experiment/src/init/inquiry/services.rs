@@ -118,7 +118,7 @@ pub(super) fn services(members: &[Member], recording: &Recording, probes: &[Prob
                 .collect(),
         }
     };
-    let mut services = Vec::from_iter(groups.iter().filter(|group| group.len() > 1).map(service));
+    let mut services: Vec<_> = groups.iter().filter(|group| group.len() > 1).map(service).collect();
     services.retain(|service| service.kind != Kind::Helper);
     services.sort_by_key(|service| service.kind);
     services

@@ -59,7 +59,7 @@ pub(super) fn gaps(times: impl Iterator<Item = Nanos> + Clone) -> impl Iterator<
 }
 
 fn count_hosts(hosts: impl Iterator<Item = Name>) -> usize {
-    BTreeSet::from_iter(hosts).len()
+    hosts.collect::<BTreeSet<_>>().len()
 }
 
 impl<'a> Statements<'a> {
@@ -135,13 +135,15 @@ impl<'a> Statements<'a> {
     pub fn patterns_from(&self, (start, host): (Nanos, Name), end: Nanos) -> Vec<String> {
         let is_inside = |it: &&Statement| it.lines[0].1 == host && (start..=end).contains(&it.lines[0].0);
         let found = self.all.iter().filter(is_inside).rev().take(TRIES);
-        let mut patterns = Vec::from_iter(found.map(|it| it.step_down().cloned().unwrap_or_else(|| self.pattern(it))));
+        let mut patterns: Vec<_> = found
+            .map(|it| it.step_down().cloned().unwrap_or_else(|| self.pattern(it)))
+            .collect();
         patterns.reverse();
         patterns
     }
 
     fn repeated(&self, times: usize) -> Vec<&Statement<'a>> {
-        let mut found = Vec::from_iter(self.all.iter().filter(|it| it.lines.len() >= times));
+        let mut found: Vec<_> = self.all.iter().filter(|it| it.lines.len() >= times).collect();
         found.sort_by_key(|statement| Reverse(statement.lines.len()));
         found.truncate(TRIES * 3);
         found
@@ -154,13 +156,15 @@ impl<'a> Statements<'a> {
             .iter()
             .filter(|(_, it)| known::lines(it.example).is_none())
             .take(TRIES * 2);
-        let mut found = Vec::from_iter(stated.filter_map(|(pattern, statement)| {
-            let plain = Signal::of_lines(pattern.clone(), None, Rank::Stated);
-            (self.turns(&plain, statement))
-                .or_else(|| self.keys(statement))
-                .or_else(|| self.with_losses(plain.clone()))
-                .or_else(|| self.semaphore(plain))
-        }));
+        let mut found: Vec<_> = stated
+            .filter_map(|(pattern, statement)| {
+                let plain = Signal::of_lines(pattern.clone(), None, Rank::Stated);
+                (self.turns(&plain, statement))
+                    .or_else(|| self.keys(statement))
+                    .or_else(|| self.with_losses(plain.clone()))
+                    .or_else(|| self.semaphore(plain))
+            })
+            .collect();
         for statement in self.repeated(TURNS) {
             let pattern = self.pattern(statement);
             let rank = words::rank_election(&pattern).max(Rank::Related);
@@ -247,7 +251,7 @@ impl<'a> Statements<'a> {
                 let mut keyed = signal.clone();
                 keyed.observe.elected = with_key(elected);
                 keyed.observe.deposed = with_key(deposed);
-                let keys = BTreeSet::from_iter(keyed.reigns(self.view).into_iter().map(|reign| reign.key));
+                let keys: BTreeSet<_> = keyed.reigns(self.view).into_iter().map(|reign| reign.key).collect();
                 (keys.len() > 1 && self.fits(&keyed, STRICT)).then_some(keyed)
             })
     }
@@ -263,7 +267,7 @@ impl<'a> Statements<'a> {
                 let signal = Signal::of_lines(pattern, None, Rank::Stated);
                 let has_several = |signal: &Signal| {
                     let open = signal.reigns(self.view).into_iter().filter(|it| it.is_open());
-                    BTreeSet::from_iter(open.map(|it| it.key)).len() > 1
+                    open.map(|it| it.key).collect::<BTreeSet<_>>().len() > 1
                 };
                 // The search for a loss reads the recording once for each pattern, and can only end reigns.
                 let signal = Some(signal).filter(has_several)?;
@@ -274,7 +278,13 @@ impl<'a> Statements<'a> {
 
     /// Returns `signal` with the line that ends most reigns of its keys, or else with a line that ends all of them.
     pub fn with_lost_keys(&self, signal: &Signal) -> Option<Signal> {
-        let ends = |signal: &Signal| Vec::from_iter(signal.reigns(self.view).iter().map(|reign| reign.end));
+        let ends = |signal: &Signal| {
+            signal
+                .reigns(self.view)
+                .iter()
+                .map(|reign| reign.end)
+                .collect::<Vec<_>>()
+        };
         let losses = self.stated(|it| it.step_down());
         let before = ends(signal);
         let has_key = signal
@@ -282,7 +292,7 @@ impl<'a> Statements<'a> {
             .deposed
             .as_ref()
             .is_some_and(|it| it.contains("(?P<key>"));
-        let held = BTreeSet::from_iter(signal.reigns(self.view).into_iter().map(|reign| reign.key));
+        let held: BTreeSet<_> = signal.reigns(self.view).into_iter().map(|reign| reign.key).collect();
         let keyed = losses
             .iter()
             .filter(|_| !has_key)
@@ -314,7 +324,7 @@ pub(super) fn shard_patterns(line: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<
 /// Returns a pattern for each word of the message that follows a constant word.
 fn key_patterns(line: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<String> {
     let message = message(line);
-    let tokens = Vec::from_iter(TOKEN.find_iter(&message));
+    let tokens: Vec<_> = TOKEN.find_iter(&message).collect();
     let is_constant = |from: usize, to: usize| !message[from..to].contains(|c: char| c == '\t' || c.is_ascii_digit());
     let pattern = |(n, token): (usize, &regex::Match)| {
         let mut before = tokens[n.saturating_sub(CONTEXT * 2)..n].iter().map(|it| it.start());

@@ -95,7 +95,7 @@ impl Replay {
 
     /// Ends and begins reigns, so that `host` leads exactly `keys`.
     fn lead_only<'k>(&mut self, host: Name, keys: impl Iterator<Item = &'k str>, time: Nanos) {
-        let mut new = BTreeSet::from_iter(keys);
+        let mut new: BTreeSet<_> = keys.collect();
         let ended = self.open_reigns(host).filter(|reign| !new.remove(reign.key.as_str()));
         ended.for_each(|reign| reign.end = time);
         new.into_iter().for_each(|key| self.begin(host, key, time));

@@ -31,7 +31,7 @@ pub(super) fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
     let (start, leader) = survey.fault?;
     let elected = Regex::new(elected).ok()?;
     let before = survey.lines(leader, Nanos::ZERO..start).map(|(_, line)| line);
-    let while_leading = Vec::from_iter(before.skip_while(|line| !elected.is_match(line)));
+    let while_leading: Vec<_> = before.skip_while(|line| !elected.is_match(line)).collect();
     let is_new = |phrase: &Phrase| !while_leading.iter().any(|line| phrase.matches(line));
     let read = |(time, line): (Nanos, &str)| {
         let with_counterpart = |(rank, phrase): (Rank, Phrase)| match stops(&phrase.pattern(), elected.as_str()) {
@@ -48,7 +48,7 @@ pub(super) fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
     let found = survey.lines(leader, start..survey.exited.unwrap_or(Nanos::MAX));
     let mut shapes = BTreeSet::new();
     let found = found.filter(|(_, line)| !TRACEBACK.is_match(line) && shapes.insert(line_shape(line)));
-    let found = Vec::from_iter(found);
+    let found: Vec<_> = found.collect();
     let stated = found.iter().copied().filter_map(read);
     stated
         .min_by_key(|line| (std::cmp::Reverse(line.rank), line.time))
@@ -80,5 +80,5 @@ fn announces_successor(survey: &Survey, elected: &Regex, phrase: &Phrase) -> boo
             lines().any(|line| phrase.matches(line)),
         )
     });
-    BTreeSet::from_iter(others) == BTreeSet::from([(true, false), (false, true)])
+    others.collect::<BTreeSet<_>>() == BTreeSet::from([(true, false), (false, true)])
 }

@@ -262,7 +262,7 @@ impl Trial {
     }
 
     pub fn guess(&mut self, view: View, setting: &Setting) {
-        self.signals = Vec::from_iter(setting.told.election(view));
+        self.signals = setting.told.election(view).into_iter().collect();
         self.is_told = !self.signals.is_empty();
         if self.is_told {
             let released = with_release(&self.signals[0], view, &Statements::new(view));
@@ -296,12 +296,11 @@ impl Trial {
         self.tasks = match best.field {
             _ if best.is_complete() => vec![Task::BeginProof],
             Some(_) => vec![Task::Fault(Terminate), Task::BeginProof],
-            _ => Vec::from_iter(
-                [Terminate, Partition, Pause]
-                    .map(Task::Fault)
-                    .into_iter()
-                    .chain([Task::BeginProof]),
-            ),
+            _ => [Terminate, Partition, Pause]
+                .map(Task::Fault)
+                .into_iter()
+                .chain([Task::BeginProof])
+                .collect::<Vec<_>>(),
         }
         .into();
         // A program may not start after a kill, and a partition may leave two leaders.
@@ -493,7 +492,7 @@ impl Trial {
         let best = best.as_ref().map(|best| Timeline::new(best, view));
         let moved = best.as_ref().is_some_and(|best| best.successor(&episode).is_some());
         let is_crowded = best.is_some_and(|best| best.is_crowded());
-        let learned = Vec::from_iter(self.signals.iter().map(|it| self.learned(it, &episode, view)));
+        let learned: Vec<_> = self.signals.iter().map(|it| self.learned(it, &episode, view)).collect();
         episode.end = view.now();
         self.episodes.last_mut()?.end = episode.end;
         if matches!(task, Task::Restart(_)) {

@@ -57,7 +57,7 @@ pub(super) struct Reading {
 
 impl Reading {
     fn new(fields: &[String], dialect: Dialect) -> Result<Reading, String> {
-        let mut fields = Vec::from_iter(fields.iter().map(|field| field.to_uppercase()));
+        let mut fields: Vec<_> = fields.iter().map(|field| field.to_uppercase()).collect();
         let mut days_before_last = None;
         if fields.len() == 5 {
             fields.insert(0, "0".into());
@@ -68,7 +68,11 @@ impl Reading {
                 fields[DAY] = "*".into();
             }
             for (position, field) in fields.iter_mut().enumerate().take(WEEKDAY + 1) {
-                *field = Vec::from_iter(field.split(',').map(|entry| rewrite(entry, position, dialect))).join(",");
+                *field = field
+                    .split(',')
+                    .map(|entry| rewrite(entry, position, dialect))
+                    .collect::<Vec<_>>()
+                    .join(",");
             }
         }
         let parser = CronParser::builder()
@@ -105,7 +109,7 @@ impl Reading {
     /// Returns its days in two years, one of which is a leap year.
     fn sample(&self) -> Vec<Date> {
         let days = date(2024, 1, 1).series(jiff::Span::new().days(1)).take(731);
-        Vec::from_iter(days.filter(|day| self.has_day(*day)))
+        days.filter(|day| self.has_day(*day)).into_iter().collect()
     }
 
     /// Names its weekdays, or else says how day and weekday combine.
@@ -122,7 +126,10 @@ impl Reading {
         let own = weekdays.filter(|weekday| days.iter().any(|day| day.weekday() == *weekday));
         format!(
             "the weekday is {}",
-            Vec::from_iter(own.map(|it| format!("{it:?}"))).join(" or ")
+            own.map(|it| format!("{it:?}"))
+                .into_iter()
+                .collect::<Vec<_>>()
+                .join(" or ")
         )
     }
 }
@@ -168,7 +175,10 @@ fn rewrite(entry: &str, position: usize, dialect: Dialect) -> String {
                 return entry.into();
             };
             let values = (from..=to + count).step_by(step);
-            Vec::from_iter(values.map(|it| ((it - first) % count + first).to_string())).join(",")
+            values
+                .map(|it| ((it - first) % count + first).to_string())
+                .collect::<Vec<_>>()
+                .join(",")
         }
         (_, Some((from, to)), _) => format!("{from}-{to}{suffix}"),
         (_, _, Some(only)) => format!("{only}{suffix}"),
@@ -212,7 +222,7 @@ impl Expression {
                 dialect = Some(Dialect::Celery);
                 celery::fields(arguments).map_err(invalid)?
             }
-            None => Vec::from_iter(rest.split_whitespace().map(String::from)),
+            None => rest.split_whitespace().map(String::from).collect::<Vec<_>>(),
         };
         // Only Quartz has both a year and `?`, or `L` as a weekday.
         let is_quartz = Dialect::Quartz.accepts(&fields) && (fields.len() == 7 || fields[WEEKDAY] == "L");
@@ -239,10 +249,14 @@ impl Expression {
     /// Says which reading applies and how to select another, if the dialects disagree.
     pub fn ambiguity(&self) -> Option<String> {
         let text = &self.text;
-        let rivals = Vec::from_iter(self.rivals.iter().map(|(prefix, dialect, rival)| {
-            let meaning = rival.describe(*dialect);
-            format!("In {dialect:?}, {meaning}: for that, write \"{prefix}: {text}\".")
-        }));
+        let rivals: Vec<_> = self
+            .rivals
+            .iter()
+            .map(|(prefix, dialect, rival)| {
+                let meaning = rival.describe(*dialect);
+                format!("In {dialect:?}, {meaning}: for that, write \"{prefix}: {text}\".")
+            })
+            .collect();
         (!rivals.is_empty()).then(|| {
             format!(
                 "the schedule \"{text}\" is read as in cron and Go: {}. {} Otherwise, confirm the first \

@@ -179,8 +179,8 @@ fn dates_after(deploy: &Deploy, now: i64) -> Result<Option<Dates>, String> {
     }
     let times = std::iter::successors(schedule.first(deploy.time_change, now), |time| schedule.after(*time));
     let mut times = times.take_while(|time| *time < now + 30 * YEAR);
-    let mut all = Vec::from_iter(times.by_ref().take(MAX_TICKS / 10));
-    let mut gaps = Vec::from_iter(all.windows(2).map(|pair| pair[1] - pair[0]));
+    let mut all: Vec<_> = times.by_ref().take(MAX_TICKS / 10).into_iter().collect();
+    let mut gaps: Vec<_> = all.windows(2).map(|pair| pair[1] - pair[0]).collect();
     gaps.sort_unstable();
     if all.len() < MIN_TICKS {
         return Err(format!(
@@ -284,7 +284,10 @@ mod tests {
             ),
         ] {
             let ticks = ticks(schedule, "Europe/Berlin", change).unwrap();
-            let since_first = Vec::from_iter(ticks[1].dates().map(|it| (it - ticks[0].due).0 / Nanos::secs(60).0));
+            let since_first: Vec<_> = ticks[1]
+                .dates()
+                .map(|it| (it - ticks[0].due).0 / Nanos::secs(60).0)
+                .collect();
             assert_eq!((&*ticks[1].name, ticks[1].change, since_first), (name, change, minutes));
             assert_eq!(
                 (ticks[0].change, ticks[2].change, ticks[1].is_frequent),
@@ -303,11 +306,15 @@ mod tests {
             let (text, expected) = row.split_once('\t').unwrap();
             let found = Schedule::parse(text, "UTC").map(|schedule| {
                 let times = std::iter::successors(schedule.after(start), |time| schedule.after(*time));
-                Vec::from_iter(times.take(6).map(|it| stamp(it).strftime("%m%d.%H%M").to_string())).join(" ")
+                times
+                    .take(6)
+                    .map(|it| stamp(it).strftime("%m%d.%H%M").to_string())
+                    .collect::<Vec<_>>()
+                    .join(" ")
             });
             (found.as_deref() != Ok(expected)).then(|| format!("{row}: {found:?}"))
         });
-        assert_eq!(Vec::from_iter(wrong), [""; 0]);
+        assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]

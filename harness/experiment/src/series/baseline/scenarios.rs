@@ -33,16 +33,15 @@ impl KnownScenario {
     /// Returns an entry for each row with a verdict.
     pub(crate) fn of_scorecard(card: &Scorecard) -> Vec<KnownScenario> {
         let rows = card.rows.iter();
-        Vec::from_iter(
-            rows.filter(|row| row.result >= RowResult::Survived)
-                .map(|row| KnownScenario {
-                    name: card.name.clone(),
-                    scenario: row.scenario.clone(),
-                    anomalies: row.anomalies.clone(),
-                    seconds: row.times().iter().map(|time| (time * 100.0).round() / 100.0).collect(),
-                    fast: row.speed.is_some(),
-                }),
-        )
+        rows.filter(|row| row.result >= RowResult::Survived)
+            .map(|row| KnownScenario {
+                name: card.name.clone(),
+                scenario: row.scenario.clone(),
+                anomalies: row.anomalies.clone(),
+                seconds: row.times().iter().map(|time| (time * 100.0).round() / 100.0).collect(),
+                fast: row.speed.is_some(),
+            })
+            .collect()
     }
 }
 
@@ -97,11 +96,11 @@ impl Baseline {
     /// Returns the seconds above which a failover or an outage is slower: the longest known one, plus the spread.
     /// Times at real speed and times at a higher one are not compared.
     pub(crate) fn time_limit(&self, name: &str, row: &Row) -> Option<f64> {
-        let times = Vec::from_iter(
-            self.entries(name, Some(&row.scenario))
-                .filter(|it| it.fast == row.speed.is_some())
-                .flat_map(|it| it.seconds.iter().copied()),
-        );
+        let times: Vec<_> = self
+            .entries(name, Some(&row.scenario))
+            .filter(|it| it.fast == row.speed.is_some())
+            .flat_map(|it| it.seconds.iter().copied())
+            .collect();
         let [least, most] = [f64::min, f64::max].map(|pick| times.iter().copied().reduce(pick));
         let share = MIN_SHARES[usize::from(times.len() < MEASURED)];
         Some(most? + (most? - least?).max(most? * share).max(MIN_MARGIN))
@@ -122,7 +121,7 @@ mod tests {
             (&["[2.0, 3.0]", "[5.0]"], Some(8.0)),
         ] {
             let entry = |list| format!("[[scenario]]\nname = 'a'\nscenario = 'b'\nseconds = {list}\n");
-            let baseline = Baseline::parse(&String::from_iter(lists.iter().map(entry))).unwrap();
+            let baseline = Baseline::parse(&lists.iter().map(entry).collect::<String>()).unwrap();
             let mut row = Row::default();
             row.scenario = "b".into();
             assert_eq!(baseline.time_limit("a", &row), expected);

@@ -74,7 +74,7 @@ fn is_real(run: &FinishedRun, finding: &Finding) -> bool {
 
 fn real_kinds(run: &FinishedRun) -> Vec<FindingKind> {
     let real = run.observation.findings.iter().filter(|it| is_real(run, it));
-    Vec::from_iter(real.map(|it| it.kind.clone()))
+    real.map(|it| it.kind.clone()).collect()
 }
 
 impl<'a> Accelerator<'a> {
@@ -240,7 +240,7 @@ impl<'a> Accelerator<'a> {
             .iter()
             .filter(|it| self.counts(run, it))
             .cloned();
-        let mut open = Vec::from_iter(own.filter(|it| !known.includes(&it.kind, reason)));
+        let mut open: Vec<_> = own.filter(|it| !known.includes(&it.kind, reason)).collect();
         if !self.proves_each_kind && known.has_violation() {
             open.retain(|it| it.kind.severity == Severity::Violation);
         }
@@ -303,13 +303,12 @@ impl<'a> Accelerator<'a> {
                 has_times(it) && it.from > start && run.speed.was_real_between(start, it.to)
             };
             let is_shown = |it: &&Finding| is_real(run, it) || real_from.is_some_and(|start| follows_wait(it, start));
-            Vec::from_iter(
-                run.observation
-                    .findings
-                    .iter()
-                    .filter(is_shown)
-                    .map(|it| it.kind.clone()),
-            )
+            run.observation
+                .findings
+                .iter()
+                .filter(is_shown)
+                .map(|it| it.kind.clone())
+                .collect::<Vec<_>>()
         };
         // A preview proves nothing, because only the end of a run records the delays that can excuse a finding. The
         // last attempt, which has no fast end, therefore ends early only for the proof of another run.
@@ -387,7 +386,7 @@ impl<'a> Accelerator<'a> {
         let is_proven = |kind: &FindingKind| kinds.proven.includes(kind, &reason) || real.contains(kind);
         let stays =
             |it: &Finding| real.contains(&it.kind) || is_proven(consequences.cause_of(&it.kind).unwrap_or(&it.kind));
-        let mut removed = Vec::from_iter(observation.findings.extract_if(.., |it| !stays(it)));
+        let mut removed: Vec<_> = observation.findings.extract_if(.., |it| !stays(it)).collect();
         if !removed.is_empty() && observation.validity != Validity::Unknown {
             observation.validity = match observation.findings.first().map(|it| it.kind.severity) {
                 Some(Severity::Violation) => Validity::Invalid,

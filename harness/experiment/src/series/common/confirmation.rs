@@ -70,7 +70,7 @@ impl Confirmed {
         let observation = &mut self.run.observation;
         let is_unproven =
             |finding: &mut Finding| observation.doubtful.contains(&finding.kind) && !is_proven(&finding.kind);
-        let doubts = Vec::from_iter(observation.findings.extract_if(.., is_unproven));
+        let doubts: Vec<_> = observation.findings.extract_if(.., is_unproven).collect();
         if let Some(first) = doubts.first() {
             observation.validity = Validity::Unknown;
             self.run.why_unknown = format!("not repeated, on an overloaded machine: {}", first.title);

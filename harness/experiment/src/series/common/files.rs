@@ -54,7 +54,7 @@ impl CorpusFiles {
         let entries = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
         let is_own = |name: &str| name.starts_with(&self.prefix) || name.starts_with(&self.earlier_prefix);
         let entries = entries.filter(|entry| is_own(&entry.file_name().to_string_lossy()));
-        let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
+        let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
         paths.sort();
         for path in paths {
             let text = std::fs::read_to_string(&path).map_err(|e| e.to_string());

@@ -153,13 +153,17 @@ impl Findings {
         let mut crashes = run.crashes;
         let known = &mut self.crash_signatures;
         crashes.retain(|text| known.len() < MAX_CRASHES && known.insert(fatal_lines::signature(text)));
-        let simpler = Vec::from_iter(self.examples.iter_mut().filter(|(kind, examples)| {
-            let faults = observation.fault_count_before_finding(kind);
-            faults.is_some()
-                && faults < examples.simplest.observation.fault_count_before_finding(kind)
-                && observation.failure.is_none()
-                && !run.was_cut_short
-        }));
+        let simpler: Vec<_> = self
+            .examples
+            .iter_mut()
+            .filter(|(kind, examples)| {
+                let faults = observation.fault_count_before_finding(kind);
+                faults.is_some()
+                    && faults < examples.simplest.observation.fault_count_before_finding(kind)
+                    && observation.failure.is_none()
+                    && !run.was_cut_short
+            })
+            .collect();
         // A run on hosts cannot be repeated exactly, so its history must be kept.
         let is_example = !new.is_empty() || (!simpler.is_empty() && run.folder.is_some());
         let folder = match is_needed || is_example || failure.is_some() || !crashes.is_empty() {
@@ -255,7 +259,10 @@ mod tests {
             findings.add(&mut search, &runs, &plan, run.into()).unwrap();
         }
         let leads = findings.finish(&search).leads;
-        let leads = Vec::from_iter(leads.iter().map(|it| (it.text.as_str(), it.runs, it.run.is_some())));
+        let leads: Vec<_> = leads
+            .iter()
+            .map(|it| (it.text.as_str(), it.runs, it.run.is_some()))
+            .collect();
         assert_eq!(leads, [("n1 lacks revision 9", 3, true)]);
     }
 
@@ -274,7 +281,12 @@ mod tests {
             findings.keep(1, &runs, &plan, run, &[], false).unwrap().is_some()
         });
         assert_eq!(is_stored, [true, false, true]);
-        let listed = Vec::from_iter(findings.outcome.crashes.iter().map(|crash| crash.text.as_str()));
+        let listed: Vec<_> = findings
+            .outcome
+            .crashes
+            .iter()
+            .map(|crash| crash.text.as_str())
+            .collect();
         assert_eq!(listed, ["n1: epoch 3 is old", "n1: no snapshot"]);
     }
 }

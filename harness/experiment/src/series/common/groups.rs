@@ -47,7 +47,7 @@ fn window(events: &[Event], numbers: &Range<u32>) -> Vec<Event> {
                     phase: RunPhase::Faults,
                 }
     };
-    let mut own = Vec::from_iter(events[..start].iter().filter(is_setup).cloned());
+    let mut own: Vec<_> = events[..start].iter().filter(is_setup).cloned().collect();
     own.push(phase(RunPhase::Faults, start));
     own.extend_from_slice(&events[start..end.unwrap_or(events.len())]);
     let last_phases = [RunPhase::Heal, RunPhase::Recovery, RunPhase::Final, RunPhase::End];

@@ -76,7 +76,7 @@ mod tests {
         let reason = |scenario: &str, causes: &[&str]| Reason {
             scenario: scenario.into(),
             is_fault_free: scenario == "no-fault",
-            causes: Vec::from_iter(causes.iter().map(|it| it.to_string())),
+            causes: causes.iter().map(|it| it.to_string()).collect(),
         };
         let counts = |severity, fails_from, shown: Reason, other: Reason| {
             let kind = FindingKind {

@@ -42,7 +42,12 @@ impl Scenarios {
     /// Returns an error if a folder has no such file, or if a file is invalid.
     pub fn read(folders: &[PathBuf]) -> Result<Scenarios, Error> {
         let mut all = Scenario::built_in();
-        for path in Result::<Vec<_>, _>::from_iter(folders.iter().map(|it| files_in(it)))?.concat() {
+        for path in folders
+            .iter()
+            .map(|it| files_in(it))
+            .collect::<Result<Vec<_>, _>>()?
+            .concat()
+        {
             let name = path.file_stem().unwrap_or_default().to_string_lossy();
             let parsed =
                 text_file::read(&path, 1).and_then(|it| Scenario::parse(&name, &it).map_err(|e| e.to_string()));
@@ -77,7 +82,7 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     let visible = entries
         .flatten()
         .filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
-    let mut files = Vec::from_iter(visible.map(|entry| entry.path()));
+    let mut files: Vec<_> = visible.map(|entry| entry.path()).into_iter().collect();
     files.retain(|path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml")));
     files.sort();
     match files.is_empty() {
@@ -221,7 +226,11 @@ impl Setting {
             .find(|case| is_only || case.name == name)
             .cloned()
             .ok_or_else(|| {
-                let names = Vec::from_iter(cases.iter().map(|case| case.name.as_str())).join(", ");
+                let names = cases
+                    .iter()
+                    .map(|case| case.name.as_str())
+                    .collect::<Vec<_>>()
+                    .join(", ");
                 Error::usage_error(format!("the scenario {name} needs a choice: use one of {names}"))
             })
     }
@@ -237,14 +246,16 @@ impl Setting {
         let promises = self.header.promises.iter();
         let promises = promises.filter(|it| !has_tokens || it.guarantee != Guarantee::OrderedEffects);
         let strict = promises.filter(|it| EXCUSABLE.contains(&it.guarantee) && !it.holds.excludes(excuse));
-        Vec::from_iter(strict.filter_map(|promise| {
-            let kinds = match &promise.holds {
-                Holds::Always => vec![excuse],
-                Holds::Unless(kinds) => [kinds, &[excuse][..]].concat(),
-                Holds::Never => return None,
-            };
-            Some((promise.guarantee, HoldsText(Holds::Unless(kinds))))
-        }))
+        strict
+            .filter_map(|promise| {
+                let kinds = match &promise.holds {
+                    Holds::Always => vec![excuse],
+                    Holds::Unless(kinds) => [kinds, &[excuse][..]].concat(),
+                    Holds::Never => return None,
+                };
+                Some((promise.guarantee, HoldsText(Holds::Unless(kinds))))
+            })
+            .collect()
     }
 }
 
@@ -267,7 +278,10 @@ impl Harness {
         let setting = Setting::new(&plan, self.registry.system_of(&plan)?.as_ref());
         let find = |name: &str| setting.find_case(scenarios, name);
         let cases: Vec<Case> = names.split(',').map(find).collect::<Result<_, _>>()?;
-        let plan = setting.plan_of(&Vec::from_iter(&cases), plan.seed.unwrap_or_else(run::random_seed))?;
+        let plan = setting.plan_of(
+            &cases.iter().collect::<Vec<_>>(),
+            plan.seed.unwrap_or_else(run::random_seed),
+        )?;
         let unfit = |why: Error| Error::usage_error(format!("the scenario {names} does not apply: {}", why.message()));
         self.registry.resolve(plan.clone()).map_err(unfit)?;
         Ok(plan)

@@ -45,7 +45,7 @@ pub fn prepare_plan(registry: &Registry, plan: &Plan, adds_faults: bool) -> Resu
             FaultKind::Disk => has_disk && plan.environment != Environment::Compose,
             _ => true,
         };
-        let mut kinds = Vec::from_iter(FaultKind::injected_by_environment().filter(is_default));
+        let mut kinds: Vec<_> = FaultKind::injected_by_environment().filter(is_default).collect();
         // Each real host can send SIGTERM. The simulated protocols do not handle it, so it would only repeat the kill.
         kinds.extend((plan.environment != Environment::Sim).then_some(FaultKind::Terminate));
         // A single host has no traffic.

@@ -206,8 +206,18 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
     let lead = verdicts.iter().find(is_lead).filter(|_| has_begun(RunPhase::End));
     Ok(FinishedRun {
         lead: lead.map(|it| format!("{}: {}", it.checker, it.summary)),
-        at_any_speed: Vec::from_iter(observation.findings.iter().map(|it| it.kind.clone()).filter(is_proven)),
-        before_faults: Vec::from_iter(observation.findings.iter().map(|it| it.kind.clone()).filter(is_early)),
+        at_any_speed: observation
+            .findings
+            .iter()
+            .map(|it| it.kind.clone())
+            .filter(is_proven)
+            .collect(),
+        before_faults: observation
+            .findings
+            .iter()
+            .map(|it| it.kind.clone())
+            .filter(is_early)
+            .collect(),
         lacks_leader: !has_begun(RunPhase::Faults)
             || (has_begun(RunPhase::Final) && verdicts.iter().any(doubts_leader)),
         was_overloaded: was_overloaded || has_stalled,
@@ -239,10 +249,10 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         unconfirmed: Vec::new(),
         was_cut_short: history.events.iter().any(|it| matches!(it.body, Body::Aborted { .. })),
         remarks: super::remarks(history, verdicts),
-        crashes: Vec::from_iter(crashes.filter_map(|crash| crash.explanation.first().cloned())),
-        effects: BTreeMap::from_iter(
-            injected.map(|fault| (fault.fault.family(), effective.contains(&fault.fault.family()))),
-        ),
+        crashes: crashes.filter_map(|crash| crash.explanation.first().cloned()).collect(),
+        effects: injected
+            .map(|fault| (fault.fault.family(), effective.contains(&fault.fault.family())))
+            .collect(),
         observation,
         consequences: Consequences::of_run(&history.header, verdicts),
         folder: None,

@@ -150,7 +150,7 @@ impl<'a> RunExecutor<'a> {
         let mut batch = Batch {
             threads: self.jobs,
             taken: 0,
-            results: Vec::from_iter(plans.iter().map(|_| None)),
+            results: plans.iter().map(|_| None).collect(),
             other_work: Some(other_work),
             cutoff: self.deadline.filter(|_| self.stops_at_deadline),
         };

@@ -29,7 +29,7 @@ pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -
 fn have_all_crashed(header: &Header, verdicts: &[Verdict]) -> bool {
     let anomalies = verdicts.iter().flat_map(|verdict| &verdict.anomalies);
     let crashes = anomalies.filter(|it| it.guarantee == Guarantee::Restart);
-    let crashed = Vec::from_iter(crashes.flat_map(|it| it.hosts.iter().copied()));
+    let crashed: Vec<_> = crashes.flat_map(|it| it.hosts.iter().copied()).collect();
     let mut replicas = header.hosts.iter().filter(|it| it.accepts_operations);
     !crashed.is_empty() && replicas.all(|it| crashed.contains(&it.name))
 }

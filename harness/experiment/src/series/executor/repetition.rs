@@ -80,7 +80,7 @@ pub trait FreshRuns: Sized {
     fn confirm(&self, plan: &Plan, kinds: &[FindingKind], tries: u32) -> Result<Confirmation, Error> {
         let open = |so_far: &Confirmation| {
             let is_open = |kind: &&FindingKind| so_far.rates.get(*kind).is_none_or(|rate| rate.hits == 0);
-            Vec::from_iter(kinds.iter().filter(is_open))
+            kinds.iter().filter(is_open).collect::<Vec<_>>()
         };
         let missing = |so_far: &Confirmation| match open(so_far).is_empty() {
             true => 0,
@@ -125,7 +125,10 @@ fn repeat<S: Default>(
     let mut state = S::default();
     let mut started = 0;
     loop {
-        let plans = Vec::from_iter((started..started + missing(&state)).take(runs.width()).map(&plan));
+        let plans: Vec<_> = (started..started + missing(&state))
+            .take(runs.width())
+            .map(&plan)
+            .collect();
         let results = runs.execute(&plans)?;
         let is_last = plans.is_empty() || results.len() < plans.len();
         started += plans.len() as u32;

@@ -94,7 +94,7 @@ mod tests {
     fn runs_that_fail_together_halve_the_limit_once() {
         let throttle = Throttle::new(None);
         let enter = || throttle.enter(|| true);
-        let mut turns = Vec::from_iter((0..4).filter_map(|_| enter()));
+        let mut turns: Vec<_> = (0..4).filter_map(|_| enter()).collect();
         let reliefs = [0, 1].map(|_| turns.pop().unwrap().relieve());
         assert_eq!(reliefs, [Relief::Lowered(2), Relief::AlreadyLowered]);
         assert!(enter().is_none());

@@ -121,7 +121,7 @@ impl MatrixPlan {
 
     /// Returns a hash that is equal for all shards of a matrix.
     pub fn fingerprint(&self) -> String {
-        let cells = Vec::from_iter(self.cells.iter().map(|cell| (&cell.id, &cell.args)));
+        let cells: Vec<_> = self.cells.iter().map(|cell| (&cell.id, &cell.args)).collect();
         let text = serde_json::to_string(&(&self.fail_on, cells)).expect("serialization to JSON cannot fail");
         format!("{:08x}", splitbrain_core::seed::derive_seed(0, &text))
     }
@@ -160,7 +160,11 @@ impl PlannedCell {
 /// Creates and checks the plan of a matrix.
 pub fn create_plan(registry: &Registry, args: &MatrixOptions) -> Result<MatrixPlan, Error> {
     let seed = args.seed;
-    let systems: Vec<_> = Result::from_iter(args.systems.iter().map(|name| registry.system(name)))?;
+    let systems: Vec<_> = args
+        .systems
+        .iter()
+        .map(|name| registry.system(name))
+        .collect::<Result<_, _>>()?;
     check_options(args, &systems)?;
     let last = seed.checked_add(u64::from(args.seeds.max(1)) - 1);
     let last = last.ok_or_else(|| {
@@ -171,7 +175,11 @@ pub fn create_plan(registry: &Registry, args: &MatrixOptions) -> Result<MatrixPl
     })?;
     let faults = match args.faults.is_empty() {
         true => vec!["partition,kill,pause".to_string()],
-        false => Vec::from_iter(args.faults.iter().map(|kinds| kinds.to_ascii_lowercase())),
+        false => args
+            .faults
+            .iter()
+            .map(|kinds| kinds.to_ascii_lowercase())
+            .collect::<Vec<_>>(),
     };
     let workloads = match args.workloads.is_empty() {
         true => vec![Workload::default()],
@@ -189,12 +197,11 @@ pub fn create_plan(registry: &Registry, args: &MatrixOptions) -> Result<MatrixPl
         let selector = if is_path(typed) { typed } else { system.manifest().name };
         for faults in &faults {
             for workload in &workloads {
-                let mut own = Vec::from_iter(
-                    variants
-                        .iter()
-                        .filter(|v| has_option(system.as_ref(), &v.option))
-                        .map(Some),
-                );
+                let mut own: Vec<_> = variants
+                    .iter()
+                    .filter(|v| has_option(system.as_ref(), &v.option))
+                    .map(Some)
+                    .collect();
                 own.extend(own.is_empty().then_some(None));
                 for variant in own {
                     match template(registry, args, (selector, system.as_ref()), faults, *workload, variant) {

@@ -198,7 +198,7 @@ pub fn read_finished_runs(dir: &Path, plan: &MatrixPlan) -> Result<BTreeMap<Stri
         }
         _ => {}
     }
-    let ids = BTreeSet::from_iter(plan.cells_of_shard().map(|cell| &cell.id));
+    let ids: BTreeSet<_> = plan.cells_of_shard().map(|cell| &cell.id).collect();
     let mut finished = BTreeMap::new();
     let lines = text.split_inclusive(|b| *b == b'\n').zip(1..);
     for (line, number) in lines.filter(|(line, _)| line.len() > 1 && line.ends_with(b"\n")) {
@@ -257,7 +257,7 @@ impl FinishedRunRecords {
     pub fn add(&self, cells: &[&Cell]) -> Result<(), Error> {
         let line = |cell| serde_json::to_string(cell).expect("serialization to JSON cannot fail") + "\n";
         let mut file = self.file.borrow_mut();
-        file.write_all(String::from_iter(cells.iter().map(line)).as_bytes())
+        file.write_all(cells.iter().map(line).collect::<String>().as_bytes())
             .and_then(|()| file.sync_data())
             .map_err(|e| Error::harness_error(format!("failed to write {}: {e}", self.path.display())))?;
         (self.finished.borrow_mut()).extend(cells.iter().map(|&cell| (cell.id.clone(), cell.clone())));

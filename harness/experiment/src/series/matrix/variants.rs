@@ -63,7 +63,11 @@ mod tests {
         let dir = dir.path().display().to_string();
         let check = |text: &str, expected: &str| {
             let result = match parse(&text.replace("DIR", &dir)) {
-                Ok(all) => Vec::from_iter(all.iter().map(|v| format!("{} {}", v.label, v.option))).join("; "),
+                Ok(all) => all
+                    .iter()
+                    .map(|v| format!("{} {}", v.label, v.option))
+                    .collect::<Vec<_>>()
+                    .join("; "),
                 Err(failure) => failure.message().rsplit("': ").next().unwrap().to_string(),
             };
             assert_eq!(result.replace(&dir, "DIR"), expected);

@@ -103,10 +103,10 @@ fn compare_with_baseline(
             .flatten()
             .any(|kind| options.baseline.knows_in_search(plan, kind))
     };
-    let new = Vec::from_iter(result.outcome.findings.iter().filter(is_new));
-    let mut counted = Vec::from_iter(new.iter().map(|found| found.group.kind.severity));
+    let new: Vec<_> = result.outcome.findings.iter().filter(is_new).collect();
+    let mut counted: Vec<_> = new.iter().map(|found| found.group.kind.severity).collect();
     if let Some(card) = &mut result.scorecard {
-        let failing = Vec::from_iter(card.rows.iter().filter(|row| row.fails));
+        let failing: Vec<_> = card.rows.iter().filter(|row| row.fails).collect();
         counted.extend((!failing.is_empty()).then_some(Severity::Violation));
         let others = new.iter().filter(|it| it.follows.is_none()).map(|it| &it.group);
         let others = others.filter(|it| it.kind.severity >= fails_from);

@@ -179,7 +179,7 @@ impl<'a> Card<'a> {
                 Ok(_) if scenario.trials.is_some() => {
                     let named = names.into_iter().flatten().filter_map(|name| Trial::parse(name));
                     let named = named.map(|trial| Entry::of_trial(trial, setting, &permission));
-                    entries.extend(Result::<Vec<_>, _>::from_iter(named).map_err(Error::usage_error)?);
+                    entries.extend(named.collect::<Result<Vec<_>, _>>().map_err(Error::usage_error)?);
                     let is_selected = names.is_some_and(|names| names.iter().any(|name| name == STEPS));
                     let budget = scenario.trials.filter(|_| !is_selected && !is_deep);
                     let is_wanted = (is_selected || names.is_none()) && shard.contains(0);
@@ -235,7 +235,7 @@ impl<'a> Card<'a> {
             began: Instant::now(),
             seconds: 0.0,
         };
-        let mut order = Vec::from_iter(0..card.entries.len());
+        let mut order: Vec<_> = (0..card.entries.len()).collect();
         order.sort_by_key(|index| {
             let scenario = card.entries[*index].case.as_ref().map(|case| &case.scenario);
             scenario.map(|it| (!it.is_fault_free(), it.rank.unwrap_or(u32::MAX), it.deep))
@@ -262,10 +262,14 @@ impl<'a> Card<'a> {
         let entry = &self.entries[index];
         let seed = seed::derive_seed(self.seed, &format!("{} {number}", entry.row.scenario));
         let prologue = self.prologue.iter().filter(|_| after_prologue);
-        let cases = Vec::from_iter(prologue.chain([entry.case.as_ref()?]));
+        let cases: Vec<_> = prologue.chain([entry.case.as_ref()?]).collect();
         (self.names).insert(
             seed,
-            Vec::from_iter(cases.iter().map(|case| case.name.as_str())).join(","),
+            cases
+                .iter()
+                .map(|case| case.name.as_str())
+                .collect::<Vec<_>>()
+                .join(","),
         );
         setting.plan_of(&cases, seed).ok()
     }
@@ -340,7 +344,7 @@ impl<'a> Card<'a> {
 
     /// Returns the plans of the runs that have not started.
     pub fn waiting_plans(&self) -> Vec<&Plan> {
-        Vec::from_iter(self.waiting.iter().map(|(_, plan)| plan))
+        self.waiting.iter().map(|(_, plan)| plan).collect()
     }
 
     /// Returns the first waiting run that `fits`, with the index of its row.
@@ -550,7 +554,11 @@ impl<'a> Card<'a> {
         for (index, entry) in self.entries.iter().enumerate() {
             let mut row = self.row(index);
             let charges = self.charges(index);
-            let failing = Vec::from_iter(entry.attempts.iter().flat_map(|attempt| attempt.failing(charges)));
+            let failing: Vec<_> = entry
+                .attempts
+                .iter()
+                .flat_map(|attempt| attempt.failing(charges))
+                .collect();
             let is_new = |kind: &&FindingKind| self.is_new(plan, &row, kind);
             let limit = baseline.time_limit(&self.name, &row);
             let fastest = row

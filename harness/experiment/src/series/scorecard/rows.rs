@@ -101,7 +101,7 @@ impl Attempt {
     /// Removes the findings that had ended before the first fault of `run`, and returns them as a run of their own.
     pub fn split_off_early(&mut self, run: &FinishedRun) -> Option<Attempt> {
         let is_early = |kind: &FindingKind| run.before_faults.contains(kind);
-        let findings = Vec::from_iter(self.findings.extract_if(.., |it| is_early(&it.kind)));
+        let findings: Vec<_> = self.findings.extract_if(.., |it| is_early(&it.kind)).collect();
         let early = (!findings.is_empty()).then(|| Attempt {
             kinds: findings.iter().map(|it| it.kind.clone()).collect(),
             findings,
@@ -238,7 +238,10 @@ pub fn with_result(measured: &Row, attempts: &[Attempt], charges: Charges) -> Ro
     row.run = attempt.folder.clone().filter(|_| standing != Standing::Survived);
     row.sketch = attempt.reading.sketch.clone();
     let kinds = attempts.iter().flat_map(|attempt| &attempt.kinds);
-    row.anomalies = Vec::from_iter(kinds.filter(|kind| charges.includes(kind)).map(FindingKind::to_string));
+    row.anomalies = kinds
+        .filter(|kind| charges.includes(kind))
+        .map(FindingKind::to_string)
+        .collect();
     row.anomalies.sort();
     row.anomalies.dedup();
     row

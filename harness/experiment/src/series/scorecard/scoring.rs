@@ -196,7 +196,7 @@ impl Supplier for Scoring<'_> {
         let mut plans = card.waiting_plans();
         plans.extend(self.next.iter().map(|(_, plan)| plan));
         plans.retain(|plan| pool.remaining > 0 && timetable.allows(timetable.faults_phase(plan)));
-        let waiting = Vec::from_iter(plans.iter().map(|plan| timetable.work(plan)));
+        let waiting: Vec<_> = plans.iter().map(|plan| timetable.work(plan)).collect();
         let proofs = pool.hosts.accelerator.proofs();
         let is_open = self.active_rows + waiting.len() > 0;
         let left = is_open.then(|| pool.forecast().left(&waiting, &proofs, Instant::now()));

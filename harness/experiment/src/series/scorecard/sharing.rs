@@ -126,11 +126,10 @@ impl Card<'_> {
     }
 
     fn plan_of_group(&self, members: &[Member], setting: &Setting) -> Option<Plan> {
-        let cases = Vec::from_iter(
-            members
-                .iter()
-                .filter_map(|(index, _)| self.entries[*index].case.as_ref()),
-        );
+        let cases: Vec<_> = members
+            .iter()
+            .filter_map(|(index, _)| self.entries[*index].case.as_ref())
+            .collect();
         let mut plan = setting
             .plan_of(&cases, seed::derive_seed(members[0].1.seed?, "group"))
             .ok()?;

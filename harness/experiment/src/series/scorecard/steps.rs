@@ -84,7 +84,7 @@ impl Card<'_> {
         let mut entries = Vec::new();
         let mut skipped = Vec::new();
         let all = trials(&steps.learned);
-        let queued = Vec::from_iter(self.entries.iter().filter_map(|it| it.trial.as_ref()));
+        let queued: Vec<_> = self.entries.iter().filter_map(|it| it.trial.as_ref()).collect();
         // These trials stand for the rows that crash, freeze and redeploy a worker.
         let budget = steps.budget + all.iter().filter(|it| it.fault.then.is_some()).count();
         for trial in all.into_iter().filter(|it| !queued.contains(&it)) {
@@ -145,7 +145,11 @@ impl Card<'_> {
         }
         let skipped = self.steps.iter().flat_map(|steps| &steps.skipped);
         (grid.trials).extend(skipped.map(|(trial, why)| cell(trial, RowResult::NotRun, why)));
-        grid.unread = Vec::from_iter(self.steps.iter().flat_map(|it| it.learned.unread.iter().cloned()));
+        grid.unread = self
+            .steps
+            .iter()
+            .flat_map(|it| it.learned.unread.iter().cloned())
+            .collect();
         let has_findings = grid.trials.iter().any(|it| it.result > RowResult::Survived);
         let has_survived = grid.trials.iter().any(|it| it.result == RowResult::Survived);
         total.scenario = STEPS.into();

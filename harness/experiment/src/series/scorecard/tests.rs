@@ -146,7 +146,10 @@ fn what_needs_no_fault_is_charged_only_to_the_first_row() {
     let verdicts = |baseline, checker| {
         let card = scorecard(baseline, &[Shows::Violation(checker)], Shows::Violation("exactly-once"));
         assert_eq!(card.gaps(), None);
-        Vec::from_iter(card.rows.iter().map(|row| (row.verdict(), row.fails)))
+        card.rows
+            .iter()
+            .map(|row| (row.verdict(), row.fails))
+            .collect::<Vec<_>>()
     };
     let row = |verdict: &str, fails| (verdict.to_string(), fails);
     assert_eq!(
@@ -173,7 +176,7 @@ fn a_row_that_is_repeated_is_reported_once() {
         for shows in [FAULT_FREE, Shows::Unknown, FAULT_FREE] {
             let (index, plan) = card.take(|_| true).unwrap();
             card.record(index, &plan, &run(&plan, shows), setting);
-            reported.push(Vec::from_iter(card.take_news().iter().map(|row| row.runs)));
+            reported.push(card.take_news().iter().map(|row| row.runs).collect::<Vec<_>>());
         }
         assert_eq!(reported, [vec![1], vec![], vec![2]]);
     });
@@ -183,7 +186,7 @@ fn a_row_that_is_repeated_is_reported_once() {
 fn a_finding_before_the_fault_belongs_to_the_first_row() {
     for fault_free in [FAULT_FREE, Shows::Violation("exactly-once")] {
         let card = scorecard("", &[Shows::Early], fault_free);
-        let rows = Vec::from_iter(card.rows.iter().map(|row| (row.verdict(), row.fails)));
+        let rows: Vec<_> = card.rows.iter().map(|row| (row.verdict(), row.fails)).collect();
         assert_eq!(rows, [("violation".to_string(), true), ("survived".to_string(), false)]);
         let is_borrowed = card.rows[0].command.as_ref().unwrap().contains("leader-crashes");
         assert_eq!(is_borrowed, matches!(fault_free, Shows::Failover(_)));
@@ -265,7 +268,7 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
             Severity::Violation,
             false,
         );
-        card.map(|card| Vec::from_iter(card.cases().map(|case| case.name.clone())))
+        card.map(|card| card.cases().map(|case| case.name.clone()).collect::<Vec<_>>())
     };
     let kills = [
         "no-fault",
@@ -392,19 +395,23 @@ fn rows_share_a_cluster_until_it_leaves_one_without_a_result() {
         let plan = card.fill_group(&mut members, &setting, |_| true);
         Some((members, plan))
     };
-    let mut groups = Vec::from_iter(std::iter::from_fn(|| next(&mut card)));
+    let mut groups: Vec<_> = std::iter::from_fn(|| next(&mut card)).collect();
     assert_eq!(
-        Vec::from_iter(groups.iter().map(|(members, _)| members.len())),
+        groups.iter().map(|(members, _)| members.len()).collect::<Vec<_>>(),
         [1, 3, 1]
     );
     let (members, plan) = groups.swap_remove(1);
-    let waits = Vec::from_iter(plan.script.iter().map(|fault| fault.at > setting.stage.timeout));
+    let waits: Vec<_> = plan
+        .script
+        .iter()
+        .map(|fault| fault.at > setting.stage.timeout)
+        .collect();
     assert_eq!(waits, [false, true, false, false, true]);
     let parts = vec![Some(run(&members[0].1, Shows::Failover(2.0))), None, None];
     card.record_group(members, parts, &setting);
     assert_eq!(card.take_news()[0].failovers, [2.0]);
     let again = std::iter::from_fn(|| next(&mut card)).map(|(members, _)| members.len());
-    assert_eq!(Vec::from_iter(again), [1, 1]);
+    assert_eq!(again.collect::<Vec<_>>(), [1, 1]);
 }
 
 #[test]
@@ -444,11 +451,10 @@ fn a_receiver_of_the_work_is_no_lock_server() {
         let cases = Scenario::built_in()
             .into_iter()
             .flat_map(|it| it.cases(&stage).unwrap_or_default());
-        Vec::from_iter(
-            cases
-                .filter(|it| it.mistaken_receiver(&stage).is_some())
-                .map(|it| it.name),
-        )
+        cases
+            .filter(|it| it.mistaken_receiver(&stage).is_some())
+            .map(|it| it.name)
+            .collect::<Vec<_>>()
     };
     let expected = ["restarts", "is-down", "freezes", "forgets"].map(|it| format!("lock-server-{it}/effects"));
     assert_eq!(mistaken("cat pages"), expected);
@@ -464,7 +470,7 @@ fn errors_of_http_do_not_apply_to_redis() {
     let scenarios = Scenarios::default();
     let cases = scenarios.0.iter().flat_map(|it| it.cases(&setting.stage)).flatten();
     let lacking = cases.filter(|it| it.lacks_http(&setting.stage)).map(|it| it.name);
-    assert_eq!(Vec::from_iter(lacking), ["lock-server-returns-errors"]);
+    assert_eq!(lacking.collect::<Vec<_>>(), ["lock-server-returns-errors"]);
 }
 
 /// Calls `test` with the whole scorecard of a search at real speed.
@@ -531,7 +537,10 @@ fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
             assert_eq!(card.waiting_plans().len(), waiting - dropped.len());
             let mut rows = card.finish(whole_plan).rows;
             rows.retain(|row| row.is_inapplicable && row.summary.starts_with("needs a program that uses"));
-            assert_eq!(Vec::from_iter(rows.iter().map(|row| row.scenario.as_str())), dropped);
+            assert_eq!(
+                rows.iter().map(|row| row.scenario.as_str()).collect::<Vec<_>>(),
+                dropped
+            );
         });
     }
 }

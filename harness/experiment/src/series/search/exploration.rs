@@ -69,7 +69,9 @@ impl Exploration {
         let has_load =
             varies_rate && (*subject == Subject::Candidates || deploy.has_clients() || deploy.workload.is_some());
         let levels = 1 + i32::from(has_load) + i32::from(has_load && deploy.has_clients());
-        let rates = Vec::from_iter((0..levels).map(|level| (plan.rate * HIGH_LOAD.powi(level)).min(MAX_RATE)));
+        let rates: Vec<_> = (0..levels)
+            .map(|level| (plan.rate * HIGH_LOAD.powi(level)).min(MAX_RATE))
+            .collect();
         Exploration {
             product: Product::new(&setting.stage, rates.len(), seed, is_possible),
             mechanisms: Mechanisms::default(),

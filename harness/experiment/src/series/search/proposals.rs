@@ -148,7 +148,7 @@ impl<'a> Proposals<'a> {
             header: &header,
             added_kinds: space.added_kinds(&plan),
             has_costly_restarts: cpu_demand(&plan, system) == CpuDemand::Java,
-            triggers: Vec::from_iter(system.triggers(&plan).into_iter().map(|(trigger, _)| trigger)),
+            triggers: system.triggers(&plan).into_iter().map(|(trigger, _)| trigger).collect(),
             server_timeout: system.server_timeout(&plan),
             duration,
         };
@@ -228,7 +228,9 @@ mod tests {
             varied.faults.kinds.push(kind);
             assert!(proposals.avoid(&varied, &refusal));
         }
-        let plans = Vec::from_iter((0..200).map(|_| proposals.next(&mut search, &timetable).unwrap().0));
+        let plans: Vec<_> = (0..200)
+            .map(|_| proposals.next(&mut search, &timetable).unwrap().0)
+            .collect();
         for plan in &plans {
             assert!(!plan.script.is_empty());
             harness.registry.resolve(plan.clone()).unwrap();
@@ -237,7 +239,7 @@ mod tests {
     }
 
     fn distinct<T: Ord>(plans: &[Plan], of: impl Fn(&Plan) -> T) -> Vec<T> {
-        Vec::from_iter(BTreeSet::from_iter(plans.iter().map(of)))
+        plans.iter().map(of).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     #[test]
@@ -259,7 +261,7 @@ mod tests {
     #[test]
     fn each_kind_of_a_run_begins_an_episode() {
         for plan in plans(&Plan::new("raft", Environment::Local), &Varied::ALL, None) {
-            let mut timed = Vec::from_iter(plan.script.iter().filter(|fault| fault.when.is_none()));
+            let mut timed: Vec<_> = plan.script.iter().filter(|fault| fault.when.is_none()).collect();
             timed.dedup_by_key(|fault| fault.episode);
             let certain = |kind| timed.iter().any(|fault| fault.fault == kind);
             let lacking = (plan.fault_kinds().into_iter()).find(|kind| *kind != FaultKind::Point && !certain(*kind));
@@ -282,7 +284,7 @@ mod tests {
         let share = |writers: &str| {
             let mut plan = Plan::new("etcd", Environment::Local);
             plan.options.insert("writers".into(), writers.into());
-            let scripts = Vec::from_iter(plans(&plan, &[], None).into_iter().map(|plan| plan.script));
+            let scripts: Vec<_> = plans(&plan, &[], None).into_iter().map(|plan| plan.script).collect();
             let episodes = scripts.iter().flat_map(|it| it.chunk_by(|a, b| a.episode == b.episode));
             let crashes = (episodes.clone()).filter(|it| it[0].fault == FaultKind::Kill && it.len() == 1);
             crashes.count() as f64 / episodes.count() as f64
@@ -298,7 +300,9 @@ mod tests {
         let mut search = new_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
         let (mut proposals, timetable) = of_patterns(&harness, &plan, &Varied::ALL);
         for _ in 0..2 {
-            let mut plans = Vec::from_iter((0..20).map(|_| proposals.next(&mut search, &timetable).unwrap().0));
+            let mut plans: Vec<_> = (0..20)
+                .map(|_| proposals.next(&mut search, &timetable).unwrap().0)
+                .collect();
             plans.retain(is_saturated);
             assert_eq!(plans.len(), 1);
             proposals.note_end(&plans[0]);
@@ -329,9 +333,9 @@ mod tests {
         for run in 0..MAX_IDLE_RUNS + 1 {
             proposals.note_effects(&kinds.map(|kind| (kind, kind == FaultKind::Cpu && run == 1)).into());
         }
-        let used = BTreeSet::from_iter(
-            (0..100).flat_map(|_| proposals.next(&mut search, &timetable).unwrap().0.fault_kinds()),
-        );
+        let used: BTreeSet<_> = (0..100)
+            .flat_map(|_| proposals.next(&mut search, &timetable).unwrap().0.fault_kinds())
+            .collect();
         assert_eq!(kinds.map(|kind| used.contains(&kind)), [false, true, true]);
     }
 
@@ -340,7 +344,7 @@ mod tests {
         let mut plan = Plan::new("etcd", Environment::Local);
         plan.nodes = 1;
         let plans = plans(&plan, &Varied::ALL, None);
-        let used = BTreeSet::from_iter(plans.iter().flat_map(Plan::fault_kinds));
+        let used: BTreeSet<_> = plans.iter().flat_map(Plan::fault_kinds).collect();
         let kinds = [FaultKind::Kill, FaultKind::Partition, FaultKind::Packet];
         assert_eq!(kinds.map(|kind| used.contains(&kind)), [true, false, false]);
     }

@@ -88,7 +88,10 @@ pub struct Space {
 impl Space {
     /// Creates the space around a valid plan, with the properties in `varied`.
     pub fn new(registry: &Registry, plan: &Plan, system: &dyn System, varied: &[Varied]) -> Space {
-        let mut dimensions = Vec::from_iter(varied.iter().flat_map(|varied| dimensions(*varied, plan, system)));
+        let mut dimensions: Vec<_> = varied
+            .iter()
+            .flat_map(|varied| dimensions(*varied, plan, system))
+            .collect();
         for settings in &mut dimensions {
             settings.retain(|setting| {
                 let mut changed = plan.with(|plan| setting.apply(plan));
@@ -120,7 +123,7 @@ impl Space {
     /// Returns the kinds of fault that a drawn plan has in addition to the default kinds.
     pub fn added_kinds(&self, drawn: &Plan) -> Vec<FaultKind> {
         let kinds = drawn.faults.kinds.iter().copied();
-        Vec::from_iter(kinds.filter(|kind| !self.plan.faults.kinds.contains(kind)))
+        kinds.filter(|kind| !self.plan.faults.kinds.contains(kind)).collect()
     }
 
     /// Stops to add a kind of fault. Returns `false` if the space does not add it.
@@ -185,22 +188,24 @@ fn dimensions(varied: Varied, plan: &Plan, system: &dyn System) -> Vec<Vec<Setti
         Varied::Workload if is_built_in && plan.workload == default.workload => {
             // Only the workload `register` shows that the servers have lost a write.
             let all = [[Leadership; 3].as_slice(), &[Register; 6], &[Sequence, Jobs, Lock]].concat();
-            Vec::from_iter(all.into_iter().map(Setting::Workload))
+            all.into_iter().map(Setting::Workload).collect::<Vec<_>>()
         }
         Varied::Rate if plan.rate == default.rate => RATES.map(Setting::Rate).to_vec(),
         // The timers of a system depend on each other, so a plan with one of them keeps all.
         Varied::Options => {
             let owned = |options: &variations::Options| {
-                Options::from_iter(
-                    options
-                        .iter()
-                        .map(|(name, value)| (name.to_string(), value.to_string())),
-                )
+                options
+                    .iter()
+                    .map(|(name, value)| (name.to_string(), value.to_string()))
+                    .collect::<Options>()
             };
-            let built_in = variations::of_system(&plan.system).map(|choices| Vec::from_iter(choices.iter().map(owned)));
+            let built_in =
+                variations::of_system(&plan.system).map(|choices| choices.iter().map(owned).collect::<Vec<_>>());
             let is_free = |options: &Options| options.keys().all(|name| !plan.options.contains_key(name));
             let free = (built_in.chain(plan.deploy.variations.clone())).filter(|choices| choices.iter().all(is_free));
-            return Vec::from_iter(free.map(|choices| Vec::from_iter(choices.into_iter().map(Setting::Options))));
+            return free
+                .map(|choices| choices.into_iter().map(Setting::Options).collect::<Vec<_>>())
+                .collect();
         }
         Varied::Faults => {
             let more = MORE_FAULTS
@@ -211,7 +216,7 @@ fn dimensions(varied: Varied, plan: &Plan, system: &dyn System) -> Vec<Vec<Setti
             // Only the plan may ask for power cuts of the user's machines.
             let more = more.filter(|(kind, _)| *kind != FaultKind::Disk || !plan.deploy.has_units());
             let one_of = |(kind, runs)| [vec![Setting::Fault(kind)], vec![Setting::Unchanged; runs - 1]].concat();
-            return Vec::from_iter(more.map(one_of));
+            return more.map(one_of).collect();
         }
         _ => Vec::new(),
     };

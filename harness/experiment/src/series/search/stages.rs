@@ -171,7 +171,7 @@ fn is_wanted(finding: &StoredFinding, options: &SeriesOptions) -> bool {
 
 fn shrink_findings(outcome: &mut SearchOutcome, cases: Vec<Case>, options: &SeriesOptions, runs: &RunExecutor) {
     let began = Instant::now();
-    let mut cases = Vec::from_iter(outcome.findings.iter_mut().zip(cases));
+    let mut cases: Vec<_> = outcome.findings.iter_mut().zip(cases).collect();
     // The time may not suffice for all, so violations are first.
     cases.sort_by_key(|(finding, _)| std::cmp::Reverse(finding.group.kind.severity));
     for (finding, case) in cases.into_iter().filter(|(finding, _)| is_wanted(finding, options)) {

@@ -41,7 +41,7 @@ impl<'a> Course<'a> {
     pub fn new(scenario: &'a Scenario, events: &[Event]) -> Course<'a> {
         let mut effects = FaultEffects::default();
         events.iter().for_each(|event| effects.apply_event(event));
-        let effective = BTreeSet::from_iter(effects.effective_faults());
+        let effective: BTreeSet<_> = effects.effective_faults().collect();
         // A program can print the line of the event too, so the host must have confirmed the call.
         let is_reached = effective.iter().any(|(_, kind)| *kind == FaultKind::Point);
         let mut course = Course {

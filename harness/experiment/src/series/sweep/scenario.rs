@@ -86,7 +86,12 @@ impl Scenario {
     /// whose first host keeps leading when it is isolated, or that does not recover from a partition.
     pub fn alternatives(header: &Header, crash: Crash) -> Result<Vec<Scenario>, String> {
         let names = |is_wanted: fn(&HostSpec) -> bool| {
-            Vec::from_iter(header.hosts.iter().filter(|host| is_wanted(host)).map(|host| host.name))
+            header
+                .hosts
+                .iter()
+                .filter(|host| is_wanted(host))
+                .map(|host| host.name)
+                .collect::<Vec<_>>()
         };
         let candidates = names(|host| host.role == HostRole::Candidate);
         let replicas = names(HostSpec::is_replica);
@@ -103,7 +108,11 @@ impl Scenario {
             crash,
             unit,
             lagging: lagging.to_vec(),
-            others: Vec::from_iter(electors.iter().copied().filter(|host| !lagging.contains(host))),
+            others: electors
+                .iter()
+                .copied()
+                .filter(|host| !lagging.contains(host))
+                .collect(),
             server,
         };
         let mut all = vec![

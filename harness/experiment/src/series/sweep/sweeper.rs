@@ -77,7 +77,7 @@ impl<'a> Sweeper<'a> {
                 break;
             };
             let election = read(&plan, &run).map(|(folder, history)| {
-                let hosts = Vec::from_iter(history.header.hosts.iter().map(|host| host.name));
+                let hosts: Vec<_> = history.header.hosts.iter().map(|host| host.name).collect();
                 let calls = read_recorded_calls(&folder, &hosts);
                 Course::new(&scenario, &history.events).election(&calls, self.options.occurrences)
             });
@@ -127,9 +127,9 @@ impl<'a> Sweeper<'a> {
                 runs: self.outcome.runs,
                 elapsed: self.began.elapsed(),
             });
-            let batch = Vec::from_iter(queue.drain(..self.runs.jobs.min(queue.len())));
+            let batch: Vec<_> = queue.drain(..self.runs.jobs.min(queue.len())).into_iter().collect();
             let plan_of = |index: &usize| trial(scenario, self.plan, &self.outcome.points[*index], election);
-            let plans = Vec::from_iter(batch.iter().map(plan_of));
+            let plans: Vec<_> = batch.iter().map(plan_of).collect();
             for ((index, plan), run) in batch.into_iter().zip(&plans).zip(self.runs.execute(&plans)?) {
                 let history = read(plan, &run);
                 let course = history.map(|(_, history)| Course::new(scenario, &history.events));
@@ -207,7 +207,7 @@ impl<'a> Sweeper<'a> {
     /// Brings the outcome up to date and writes it, so that a killed sweep leaves its result so far.
     fn save(&mut self) {
         let outcome = &mut self.outcome;
-        let mut findings = Vec::from_iter(self.cases.iter().map(|(case, _)| case.clone()));
+        let mut findings: Vec<_> = self.cases.iter().map(|(case, _)| case.clone()).collect();
         findings.sort_by_key(|case| (case.kind.clone(), !is_confirmed(case)));
         findings.dedup_by_key(|case| case.kind.clone());
         outcome.findings = findings;
@@ -234,7 +234,7 @@ impl<'a> Sweeper<'a> {
 
 /// Returns the indices of the points. First occurrences precede all repetitions.
 pub fn order_of_trials(points: &[SweepPoint]) -> VecDeque<usize> {
-    let mut order = Vec::from_iter(0..points.len());
+    let mut order: Vec<_> = (0..points.len()).collect();
     order.sort_by_key(|index| {
         let point = &points[*index].point;
         (point.nth, CALLS.iter().position(|call| *call == point.call))

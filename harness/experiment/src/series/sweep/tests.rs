@@ -33,7 +33,7 @@ fn call(text: &str) -> Point {
 /// Creates a history from steps such as `2000 kill n3`. The faults phase ends at 9 s.
 fn history(steps: &[&str]) -> Vec<Event> {
     let event = |(index, text): (usize, &&str)| {
-        let [time, what, host] = Vec::from_iter(text.split(' '))[..] else {
+        let [time, what, host] = text.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{text}")
         };
         let host = name(host);
@@ -79,7 +79,7 @@ fn history(steps: &[&str]) -> Vec<Event> {
             error: None,
         }
     };
-    let mut events = Vec::from_iter(steps.iter().chain(&["9000 heal n1"]).enumerate().map(event));
+    let mut events: Vec<_> = steps.iter().chain(&["9000 heal n1"]).enumerate().map(event).collect();
     events.sort_by_key(|event| event.time);
     events
 }
@@ -94,7 +94,7 @@ fn a_trial_leaves_a_bare_majority_with_the_crashed_host() {
     assert_eq!((plan.nodes, plan.workload), (3, Workload::Register));
     let script = |role| {
         let trial = scenarios[0].trial(&plan, role, &call("sync of ./wal"), Nanos::secs(2), Nanos::secs(3));
-        Vec::from_iter(trial.script.iter().map(ToString::to_string))
+        trial.script.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     let lagging = [
         "at 1s 500ms: isolate-one host:n1 for 1s 750ms",
@@ -153,7 +153,11 @@ fn the_points_are_the_distinct_calls_of_each_role_after_the_crash() {
     let slow_start = election(&["1500 begin n1", "2000 kill n3", "2700 elect n2"]).unwrap();
     assert_eq!(slow_start.duration, Nanos::millis(1500));
     assert_eq!(
-        Vec::from_iter(found.points.iter().map(|point| point.description.as_str())),
+        found
+            .points
+            .iter()
+            .map(|point| point.description.as_str())
+            .collect::<Vec<_>>(),
         [
             "survivor: before sync of ./wal",
             "survivor: after sync of ./wal",

@@ -134,7 +134,7 @@ impl Story {
         let promise = json!({"guarantee": "progress", "holds": "never", "failure_timeout": at(2.0), "source": ""});
         let header = json!({
             "splitbrain": 1, "seed": 1, "plan": toml::from_str::<Value>(&plan).unwrap(),
-            "hosts": Vec::from_iter(hosts), "promises": [promise], "beliefs": "", "versions": self.versions,
+            "hosts": hosts.collect::<Vec<_>>(), "promises": [promise], "beliefs": "", "versions": self.versions,
         });
         let header: Header = serde_json::from_value(header).unwrap();
         self.events.sort_by(|a, b| a.0.total_cmp(&b.0));
@@ -162,8 +162,8 @@ fn story() -> Story {
 }
 
 fn explain(stories: impl IntoIterator<Item = Story>) -> Explanation {
-    let readings = Vec::from_iter(stories.into_iter().map(Story::read));
-    diagnose(&Vec::from_iter(["a", "b", "c"].into_iter().zip(&readings)))
+    let readings: Vec<_> = stories.into_iter().map(Story::read).collect();
+    diagnose(&["a", "b", "c"].into_iter().zip(&readings).collect::<Vec<_>>())
 }
 
 fn causes(stories: impl IntoIterator<Item = Story>) -> Vec<Diagnosis> {
@@ -177,11 +177,15 @@ fn by_row(stories: impl IntoIterator<Item = Story>) -> String {
     let doubts = doubts
         .iter()
         .map(|it| format!("{}: {}?", it.rows.concat(), it.names.join(" ")));
-    Vec::from_iter(causes.chain(doubts)).join("; ")
+    causes.chain(doubts).collect::<Vec<_>>().join("; ")
 }
 
 fn named(stories: impl IntoIterator<Item = Story>) -> String {
-    Vec::from_iter(causes(stories).into_iter().map(|cause| cause.name)).join(" ")
+    causes(stories)
+        .into_iter()
+        .map(|cause| cause.name)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[test]

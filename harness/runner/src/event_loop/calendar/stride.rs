@@ -45,7 +45,7 @@ pub(super) struct Stride {
 impl Stride {
     pub fn new(plan: &Plan, ticks: &[Tick]) -> Stride {
         let offsets = plan.script.iter().filter_map(|fault| Some(fault.clock?.offset.0));
-        let offsets = BTreeSet::from_iter(offsets.chain([0]));
+        let offsets: BTreeSet<_> = offsets.chain([0]).collect();
         let on_each_clock = |date: Nanos| offsets.iter().map(move |it| Nanos(date.0.saturating_add_signed(-it)));
         Stride {
             shape: plan.shape(),

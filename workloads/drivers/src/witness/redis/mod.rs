@@ -204,7 +204,7 @@ impl Redis {
     fn due_keys(&self) -> Vec<(KeyName, bool)> {
         let memory = self.memory.borrow();
         let now = self.clock.0 + self.clock.1.elapsed().as_millis() as i64;
-        let mut keys = Vec::from_iter(&memory.model.keys);
+        let mut keys: Vec<_> = memory.model.keys.iter().collect();
         if self.monitor.is_some() {
             keys.retain(|(_, key)| key.needs_reading(now) || key.is_held());
             keys.sort_by_key(|(_, key)| (!key.needs_reading(now), key.read_at()));
@@ -314,7 +314,7 @@ impl Redis {
             let (value, holder) = key.confirmed().filter(|_| key.label == label)?;
             Some((name.clone(), key.is_hash, value.to_vec(), holder))
         };
-        let keys = Vec::from_iter(self.memory.borrow().model.keys.iter().filter_map(with_label));
+        let keys: Vec<_> = self.memory.borrow().model.keys.iter().filter_map(with_label).collect();
         let [((database, name), is_hash, value, holder)] = keys.as_slice() else {
             return Err(refused("several keys have this name"));
         };

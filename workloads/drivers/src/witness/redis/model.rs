@@ -373,7 +373,7 @@ impl Model {
             }
             return;
         } else if matches!(verb, b"mset" | b"msetnx") {
-            let options = Vec::from_iter((verb == b"msetnx").then(|| b"nx".to_vec()));
+            let options: Vec<_> = (verb == b"msetnx").then(|| b"nx".to_vec()).into_iter().collect();
             for (name, value) in names.step_by(2).zip(arguments.iter().skip(1).step_by(2)) {
                 self.keys
                     .get_mut(&name)

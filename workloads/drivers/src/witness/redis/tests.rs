@@ -16,7 +16,7 @@ fn run(script: &str, prefix: Option<&str>) -> (Vec<LockEvent>, Model) {
     let mut events = Vec::new();
     model.saw_all_commands = script.starts_with("0 ");
     for line in script.replace("TOKEN", TOKEN).split(';') {
-        let words = Vec::from_iter(line.split_whitespace());
+        let words: Vec<_> = line.split_whitespace().collect();
         let time: i64 = words[0].parse().unwrap();
         if words[1] == "=" {
             let found = words.get(2).map(|value| Content {
@@ -128,7 +128,9 @@ fn only_a_refused_attempt_on_the_present_lock_blocks_a_host() {
     let demands = |script: &str| {
         let (_, model) = run(script, None);
         let demands = model.keys.values().flat_map(model::Key::demands);
-        String::from_iter(demands.map(|it| format!("{:?} {}", it.demand, it.by.unwrap())))
+        demands
+            .map(|it| format!("{:?} {}", it.demand, it.by.unwrap()))
+            .collect::<String>()
     };
     for (steps, expected) in [
         ("0 c2 SET k b NX PX 1000; 0 c2 GET k", "Blocked c2"),
@@ -161,7 +163,7 @@ fn a_renewal_says_whether_the_value_has_changed() {
         ("hset k id 1; 0 lua pexpire k 900", "pexpire k 900", "id", false),
     ] {
         let script = format!("0 c1 EVAL s; 0 lua {first}; 0 c1 EVAL s; 0 lua {second}; 50 = {value} 900");
-        let flags = Vec::from_iter(run(&script, None).0.iter().map(|it| it.rewritten));
+        let flags: Vec<_> = run(&script, None).0.iter().map(|it| it.rewritten).collect();
         assert_eq!(flags, [false, expected], "{script}");
     }
 }

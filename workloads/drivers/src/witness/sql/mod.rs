@@ -160,7 +160,7 @@ fn column(row: &Row, index: usize) -> Option<&str> {
 impl Dialect {
     /// Returns `text` as a literal that no setting of the server reads differently.
     fn literal(self, text: &str) -> String {
-        let digits = String::from_iter(text.bytes().map(|byte| format!("{byte:02x}")));
+        let digits: String = text.bytes().map(|byte| format!("{byte:02x}")).into_iter().collect();
         match self {
             Dialect::Postgres => format!("convert_from(decode('{digits}', 'hex'), 'UTF8')"),
             Dialect::MySql => format!("_utf8mb4 X'{digits}'"),
@@ -178,7 +178,7 @@ impl<S: Sql> Database<S> {
         Database {
             session,
             dialect,
-            names: BTreeSet::from_iter(scope.keys.prefix.clone()),
+            names: scope.keys.prefix.clone().into_iter().collect(),
             scope,
             tables: Vec::new(),
             zones: BTreeMap::new(),
@@ -245,7 +245,12 @@ impl<S: Sql> Database<S> {
                 has_local_time: false,
             }]);
         }
-        let names = Vec::from_iter(TABLES.table.iter().map(|table| table.name.as_str())).join("', '");
+        let names = TABLES
+            .table
+            .iter()
+            .map(|table| table.name.as_str())
+            .collect::<Vec<_>>()
+            .join("', '");
         let list = "SELECT table_schema, table_name FROM information_schema.tables WHERE lower(table_name) IN";
         // MySQL lists the tables of all its databases.
         let own = match self.dialect {
@@ -303,7 +308,7 @@ impl<S: Sql> Database<S> {
             let waiter = |row: &Row| Some((column(row, 0)?.to_string(), self.host_in(row, 1)));
             awaited.extend(pending.iter().filter_map(waiter));
         }
-        let mut names = BTreeSet::from_iter(listed.iter().filter_map(|row| column(row, 0)));
+        let mut names: BTreeSet<_> = listed.iter().filter_map(|row| column(row, 0)).collect();
         names.extend(awaited.iter().map(|(name, _)| name.as_str()));
         names.retain(|name| name.starts_with(self.scope.prefix()));
         if self.names.len() > MAX_NAMES {
@@ -318,7 +323,11 @@ impl<S: Sql> Database<S> {
                  LEFT JOIN information_schema.PROCESSLIST p ON p.ID = l.id"
             )
         };
-        let held = match Vec::from_iter(self.names.iter().map(select))
+        let held = match self
+            .names
+            .iter()
+            .map(select)
+            .collect::<Vec<_>>()
             .join(" UNION ALL ")
             .as_str()
         {
@@ -369,7 +378,7 @@ impl<S: Sql> Listing for Database<S> {
     async fn list(&mut self) -> Result<Vec<Lock>, Failure> {
         let began = Instant::now();
         let searched = self.searched;
-        let older = Vec::from_iter(self.tables.iter().map(|it| it.path.clone()));
+        let older: Vec<_> = self.tables.iter().map(|it| it.path.clone()).collect();
         if self.rounds.is_multiple_of(TABLE_ROUNDS) {
             self.searched = Instant::now();
             self.tables = self.find_tables().await?;
@@ -392,7 +401,7 @@ impl<S: Sql> Listing for Database<S> {
                 ..Held::default()
             })
         };
-        let mut locks = Vec::from_iter(held.iter().filter_map(of_session));
+        let mut locks: Vec<_> = held.iter().filter_map(of_session).collect();
         // The known libraries commit each write at once. The rows must be newer than the open writes.
         let mut writes = match self.scope.keys.query.clone() {
             Some(query) => self.ask_open_writes(&query).await,

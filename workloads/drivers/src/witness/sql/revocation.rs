@@ -46,10 +46,12 @@ impl<S: Sql> Database<S> {
     /// The name of a lease has no schema, so it can stand for several rows.
     pub(super) async fn end_row(&mut self, lock: &Lock, statement: &str) -> Result<(), Failure> {
         let namesakes = self.list().await?.into_iter().filter(|other| other.key == lock.key);
-        let tables = Vec::from_iter(namesakes.filter_map(|other| match other.handle {
-            Ending::Row { table, .. } => Some(table),
-            _ => None,
-        }));
+        let tables: Vec<_> = namesakes
+            .filter_map(|other| match other.handle {
+                Ending::Row { table, .. } => Some(table),
+                _ => None,
+            })
+            .collect();
         if tables.len() > 1 {
             return Err(refused(format!(
                 "select one row with url or query in [deploy.witness], because this name is in {}",
@@ -122,7 +124,7 @@ mod tests {
             source.read().await.unwrap();
             source.end("a").await.unwrap();
             let events = source.read().await.unwrap();
-            assert_eq!(Vec::from_iter(events.iter().map(|it| it.change)), expected);
+            assert_eq!(events.iter().map(|it| it.change).collect::<Vec<_>>(), expected);
         }
     }
 }

@@ -85,7 +85,7 @@ mod tests {
                 .map_or("free", |row| column(row, 2).unwrap_or("held"))
                 .to_string()
         };
-        Vec::from_iter(lists.iter().enumerate().map(read)).join(" ")
+        lists.iter().enumerate().map(read).collect::<Vec<_>>().join(" ")
     }
 
     #[test]

@@ -58,7 +58,7 @@ fn install(job: &Job, folder: &Path) -> Result<()> {
         let message: serde_json::Value = serde_json::from_str(line).ok()?;
         message["executable"].as_str().map(String::from)
     };
-    match &Vec::from_iter(messages.lines().filter_map(executable))[..] {
+    match &messages.lines().filter_map(executable).collect::<Vec<_>>()[..] {
         [binary] => job.publish(binary.as_ref(), folder),
         _ => Err(FetchError::Failed("Cargo.toml must define exactly one binary".into())),
     }

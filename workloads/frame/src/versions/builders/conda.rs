@@ -28,17 +28,22 @@ fn download(job: &Job, packages: &[String]) -> Result<Vec<PathBuf>> {
 
 /// Converts the file name `NAME-VERSION-BUILD.conda` to `NAME=VERSION=BUILD`.
 fn exact_build(file: &str) -> String {
-    let mut parts = Vec::from_iter(
-        file.trim_end_matches(".conda")
-            .trim_end_matches(".tar.bz2")
-            .rsplitn(3, '-'),
-    );
+    let mut parts: Vec<_> = file
+        .trim_end_matches(".conda")
+        .trim_end_matches(".tar.bz2")
+        .rsplitn(3, '-')
+        .collect();
     parts.reverse();
     parts.join("=")
 }
 
 fn install(job: &Job, folder: &Path) -> Result<()> {
-    let builds = Vec::from_iter(job.pinned_hashes()?.keys().map(|file| exact_build(file)));
+    let builds: Vec<_> = job
+        .pinned_hashes()?
+        .keys()
+        .map(|file| exact_build(file))
+        .into_iter()
+        .collect();
     let unpacked = job.work.join("unpacked");
     let root = job.work.join("root");
     for file in job.obtain(job.work, "conda-forge", || download(job, &builds))? {

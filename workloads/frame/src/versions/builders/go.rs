@@ -19,7 +19,7 @@ pub(super) const STEPS: Steps = Steps {
 };
 
 fn inputs(program: &Program) -> Vec<&[u8]> {
-    let mut files = Vec::from_iter(LOCK_FILES.iter().filter_map(|name| program.locks.get(name)));
+    let mut files: Vec<_> = LOCK_FILES.iter().filter_map(|name| program.locks.get(name)).collect();
     if let Some(client) = &program.client {
         let code = program.sources.iter().filter(|(name, _)| name.ends_with(".go"));
         files.extend(code.map(|(_, text)| text).chain(client.protocol.get("go/candidate.go")));

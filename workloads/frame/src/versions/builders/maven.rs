@@ -25,7 +25,7 @@ fn inputs(program: &Program) -> Vec<&[u8]> {
 }
 
 fn coordinates(package: &str) -> Result<String> {
-    match Vec::from_iter(package.split(':'))[..] {
+    match package.split(':').collect::<Vec<_>>()[..] {
         [group, artifact, version] => Ok(format!(
             "<groupId>{group}</groupId><artifactId>{artifact}</artifactId><version>{version}</version>"
         )),

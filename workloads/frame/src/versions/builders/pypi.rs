@@ -41,7 +41,7 @@ fn download<'a>(job: &Job, target: &str, arguments: impl IntoIterator<Item = &'a
 /// Converts the name of a wheel or a source archive to `NAME==VERSION`.
 fn requirement(file: &Path) -> String {
     let name = file_name(file);
-    let parts = Vec::from_iter(name.trim_end_matches(".tar.gz").split('-'));
+    let parts: Vec<_> = name.trim_end_matches(".tar.gz").split('-').collect();
     let version = if name.ends_with(".whl") { 1 } else { parts.len() - 1 };
     let project = parts[..version].join("-").to_lowercase().replace('_', "-");
     format!("{project}=={}", parts[version])
@@ -73,7 +73,7 @@ fn pin(job: &Job, locks: &Path) -> Result<()> {
             .strip_suffix(".whl")
             .is_some_and(|n| !n.ends_with("-any"))
     };
-    let native = Vec::from_iter(files.iter().filter(is_native).map(|file| requirement(file)));
+    let native: Vec<_> = files.iter().filter(is_native).map(|file| requirement(file)).collect();
     for package in &native {
         let missing = pythons_without_wheel(|python| {
             let arguments = [package, "--no-deps", "--only-binary=:all:", "--python-version", python];
@@ -91,7 +91,7 @@ fn pin(job: &Job, locks: &Path) -> Result<()> {
         *hashes.entry(requirement(file)).or_default() += &format!(" \\\n    --hash=sha256:{}", sha256(file)?);
     }
     let lines = hashes.iter().map(|(package, hashes)| format!("{package}{hashes}\n"));
-    write(&locks.join(LOCK_FILE), String::from_iter(lines))
+    write(&locks.join(LOCK_FILE), lines.collect::<String>())
 }
 
 fn install(job: &Job, folder: &Path) -> Result<()> {
@@ -136,7 +136,11 @@ fn unpack_sources(file: &Path, lib: &Path) -> Result<()> {
     for entry in archive.entries().at(file)? {
         let mut entry = entry.at(file)?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let parts = Vec::from_iter(path.split('/').filter(|part| !["", "."].contains(part)).skip(1));
+        let parts: Vec<_> = path
+            .split('/')
+            .filter(|part| !["", "."].contains(part))
+            .skip(1)
+            .collect();
         let parts = parts.strip_prefix(&["src"]).unwrap_or(&parts);
         let is_code = parts.len() > 1 && !parts.contains(&"..") && !["docs", "tests"].contains(&parts[0]);
         if is_code && entry.header().entry_type().is_file() {

@@ -166,7 +166,7 @@ mod tests {
             ip: ip.parse().unwrap(),
             is_alone,
         });
-        let found = Vec::from_iter(added(&all, all[0].ip).iter().map(IpAddr::to_string));
+        let found: Vec<_> = added(&all, all[0].ip).iter().map(IpAddr::to_string).collect();
         assert_eq!(found, ["10.1.0.8", "10.1.0.9", "fd00::9"]);
     }
 }

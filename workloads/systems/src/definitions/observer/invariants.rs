@@ -69,12 +69,14 @@ async fn run(command: &str) -> Attempt {
 /// Tries the accounts that the probes of `init` know for the server at `port`.
 async fn select(query: &str, database: Option<&str>, port: u16, settings: &ObserverSettings) -> Attempt {
     let logins = probe::built_in_logins(port).map_err(|error| error.to_string())?;
-    let logins = Vec::from_iter(logins.filter(|login| !login.contains(DATABASE)).map(|login| {
-        match (database, login.split_once("{port}")) {
+    let logins: Vec<_> = logins
+        .filter(|login| !login.contains(DATABASE))
+        .map(|login| match (database, login.split_once("{port}")) {
             (Some(database), Some((start, _))) => format!("{start}{{port}}/{database}"),
             _ => login,
-        }
-    }));
+        })
+        .into_iter()
+        .collect();
     let variables = Variables::read(&logins, &Wait::new(LIMIT)).await.unwrap_or_default();
     let query = query.trim().trim_end_matches(';');
     let mut refusal = None;
@@ -103,5 +105,8 @@ async fn select(query: &str, database: Option<&str>, port: u16, settings: &Obser
 }
 
 fn text_of(row: &[Option<String>]) -> String {
-    Vec::from_iter(row.iter().map(|value| value.as_deref().unwrap_or("NULL"))).join(" | ")
+    row.iter()
+        .map(|value| value.as_deref().unwrap_or("NULL"))
+        .collect::<Vec<_>>()
+        .join(" | ")
 }

@@ -20,7 +20,12 @@ pub(super) struct LeaseWatch {
 
 impl LeaseWatch {
     pub fn new(settings: &ObserverSettings) -> LeaseWatch {
-        let own = |words: String| Vec::from_iter(words.split_whitespace().map(|word| (word.into(), settings.host)));
+        let own = |words: String| {
+            words
+                .split_whitespace()
+                .map(|word| (word.into(), settings.host))
+                .collect::<Vec<_>>()
+        };
         LeaseWatch {
             host: settings.host,
             words: std::env::var(IDENTITIES_VARIABLE).map_or_else(|_| settings.addresses.words(), own),

@@ -125,7 +125,9 @@ fn fields_of(page: &Page) -> Vec<(Selector, String)> {
         place
     };
     let mut fields = vec![(select(&|place| place.status = Some(0)), page.status.to_string())];
-    let series = Vec::from_iter(parse_metrics(&page.body, "").filter(|(series, _)| is_state(series.name)));
+    let series: Vec<_> = parse_metrics(&page.body, "")
+        .filter(|(series, _)| is_state(series.name))
+        .collect();
     match serde_json::from_str::<serde_json::Value>(&page.body) {
         Ok(document) if document.is_object() => {
             for (pointer, value) in json_fields(&document) {
@@ -135,7 +137,11 @@ fn fields_of(page: &Page) -> Vec<(Selector, String)> {
         _ if series.is_empty() => fields.push((Selector::default(), page.body.trim().to_string())),
         _ => {
             for (one, value) in &series {
-                let labels = Vec::from_iter(one.labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
+                let labels: Vec<_> = one
+                    .labels
+                    .iter()
+                    .map(|(name, value)| format!("{name}=\"{value}\""))
+                    .collect();
                 let metric = match series.iter().filter(|(other, _)| other.name == one.name).count() {
                     1 => one.name.to_string(),
                     _ => format!("{}{{{}}}", one.name, labels.join(",")),
@@ -181,7 +187,7 @@ mod tests {
             body,
             ..Page::default()
         });
-        let metrics = Vec::from_iter(fields.iter().filter_map(|(place, _)| place.metric.as_deref()));
+        let metrics: Vec<_> = fields.iter().filter_map(|(place, _)| place.metric.as_deref()).collect();
         assert_eq!(metrics, ["up", "role{is=\"x\"}", "role{is=\"y\"}"]);
     }
 }

@@ -126,7 +126,12 @@ impl<'a> PortSurvey<'a> {
             stream.write_all(&probe.handshake()).await?;
             let mut answer = vec![0; 4096];
             let length = stream.read(&mut answer).await?;
-            std::io::Result::Ok(String::from_iter(answer[..length].iter().map(|byte| char::from(*byte))))
+            std::io::Result::Ok(
+                answer[..length]
+                    .iter()
+                    .map(|byte| char::from(*byte))
+                    .collect::<String>(),
+            )
         };
         let answer = timeout(HANDSHAKE_TIMEOUT, exchange).await;
         Ok(answer.ok().and_then(Result::ok).unwrap_or_default())
@@ -186,7 +191,9 @@ impl<'a> PortSurvey<'a> {
                 .logins
                 .iter()
                 .map(|login| variables.fill(&login.replace("{name}:{port}", &place)));
-            Vec::from_iter(urls.enumerate().filter_map(|(number, url)| Some((number, url.ok()?))))
+            urls.enumerate()
+                .filter_map(|(number, url)| Some((number, url.ok()?)))
+                .collect::<Vec<_>>()
         };
         // A server often lets a local client into all databases, and other clients only into that of the application.
         let mut databases = String::new();
@@ -199,7 +206,7 @@ impl<'a> PortSurvey<'a> {
         let mut first_error = None;
         for (number, url) in urls(at.0) {
             let names = match url.contains(DATABASE) {
-                true => Vec::from_iter(databases.split_whitespace().filter(is_plain)),
+                true => databases.split_whitespace().filter(is_plain).collect::<Vec<_>>(),
                 false => vec![""],
             };
             for name in names {

@@ -148,7 +148,11 @@ impl Source {
             Source::Http(http) => http.fetch().await,
             Source::Addresses => Ok(Page {
                 is_success: true,
-                body: Vec::from_iter(address::assigned()?.iter().map(|it| it.ip.to_string())).join(" "),
+                body: address::assigned()?
+                    .iter()
+                    .map(|it| it.ip.to_string())
+                    .collect::<Vec<_>>()
+                    .join(" "),
                 ..Page::default()
             }),
         }

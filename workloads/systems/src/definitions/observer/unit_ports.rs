@@ -40,7 +40,7 @@ impl UnitPorts<'_> {
             .map(|it| it.stdout)
             .unwrap_or_default();
         let folder = |line: &str| Some(Path::new("/sys/fs/cgroup").join(line.strip_prefix('/')?));
-        let mut folders = Vec::from_iter(String::from_utf8_lossy(&output).lines().filter_map(folder));
+        let mut folders: Vec<_> = String::from_utf8_lossy(&output).lines().filter_map(folder).collect();
         let mut ids = BTreeSet::new();
         while let Some(folder) = folders.pop() {
             ids.extend(folder.metadata().map(|it| it.ino()));

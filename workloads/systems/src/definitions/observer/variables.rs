@@ -11,12 +11,12 @@ pub(super) struct Variables(BTreeMap<String, String>);
 impl Variables {
     /// A variable `NAME_FILE` can name a file with the value, as in the official images of databases.
     pub async fn read(urls: impl IntoIterator<Item = &String>, wait: &Wait) -> Result<Variables> {
-        let names = BTreeSet::from_iter(urls.into_iter().flat_map(|url| references(url)));
+        let names: BTreeSet<_> = urls.into_iter().flat_map(|url| references(url)).collect();
         if names.is_empty() {
             return Ok(Variables::default());
         }
         let print = |name| format!(r#"printf '%s\0' "${{{name}:-${{{name}_FILE:+$(cat "${name}_FILE")}}}}";"#);
-        let script = String::from_iter(names.iter().map(print));
+        let script: String = names.iter().map(print).collect();
         let output = wait.repeat("that reads the variables of the url", &script).await?;
         let values = names
             .into_iter()

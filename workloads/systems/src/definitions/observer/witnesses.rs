@@ -123,7 +123,7 @@ pub(super) async fn run(
     revocations: UnboundedReceiver<Revocation>,
 ) -> Result<()> {
     let (server, ip, port, scheme) = await_server(settings, observer.addresses.0[&observer.host]).await;
-    let mut urls = Vec::from_iter(settings.keys.url.clone());
+    let mut urls: Vec<_> = settings.keys.url.clone().into_iter().collect();
     if urls.is_empty() {
         urls.extend(probe::built_in_logins(port)?.filter(|login| !login.contains(DATABASE)));
         if server == LockServer::Redis {

@@ -115,11 +115,10 @@ mod tests {
             ..Page::default()
         };
         let entries = entries(&toml::from_str(selector).unwrap(), &page)?;
-        Ok(String::from_iter(
-            entries
-                .iter()
-                .map(|(key, page)| format!("[{key}={}]", page.body.trim())),
-        ))
+        Ok(entries
+            .iter()
+            .map(|(key, page)| format!("[{key}={}]", page.body.trim()))
+            .collect())
     }
 
     #[test]

@@ -106,7 +106,10 @@ mod tests {
             .unwrap()
             .entries(&list)
             .unwrap();
-        assert_eq!(Vec::from_iter(entries.iter().map(|(name, _)| name)), ["shard-1", "a.b"]);
+        assert_eq!(
+            entries.iter().map(|(name, _)| name).collect::<Vec<_>>(),
+            ["shard-1", "a.b"]
+        );
         assert!(LeaseSet::parse("ns/one").unwrap().is_none());
         assert!(LeaseSet::parse("*/one").is_err() && LeaseSet::parse("a/b,c/d").is_err());
     }

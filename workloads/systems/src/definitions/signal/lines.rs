@@ -43,7 +43,10 @@ impl LinePatterns {
             }
         };
         let elected = compile("elected", &observe.elected)?;
-        let groups = Vec::from_iter(elected.iter().flat_map(|regex| regex.capture_names().flatten()));
+        let groups: Vec<_> = elected
+            .iter()
+            .flat_map(|regex| regex.capture_names().flatten())
+            .collect();
         if !groups.is_empty()
             && !groups
                 .iter()

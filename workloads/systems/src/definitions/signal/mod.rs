@@ -62,7 +62,11 @@ pub fn check(observe: &Observe, needs_no_signal: bool) -> Result<(), String> {
         ("lease", observe.lease.is_some()),
         ("address", observe.address.is_some()),
     ];
-    let set = Vec::from_iter(sources.iter().filter(|(_, is_set)| *is_set).map(|(key, _)| *key));
+    let set: Vec<_> = sources
+        .iter()
+        .filter(|(_, is_set)| *is_set)
+        .map(|(key, _)| *key)
+        .collect();
     let has_work = observe.work.is_some() || observe.job.is_some() || observe.writes.is_some();
     match set[..] {
         [] if !has_work && !needs_no_signal && !observe.survey => {

@@ -25,7 +25,7 @@ pub fn line_shape(line: &str) -> String {
 pub fn similarity(wanted: &str, found: &str) -> u8 {
     let wanted = line_shape(&wanted.replace("?P<epoch>", ""));
     let found = line_shape(found);
-    let parts = BTreeSet::from_iter((3..=wanted.len()).map(|end| &wanted[end - 3..end]));
+    let parts: BTreeSet<_> = (3..=wanted.len()).map(|end| &wanted[end - 3..end]).collect();
     let shared = parts.iter().filter(|part| found.contains(**part)).count();
     let is_about_election = ELECTION_WORDS.iter().any(|word| found.contains(word));
     1 + (shared * 84 / parts.len().max(1)) as u8 + 15 * u8::from(is_about_election)

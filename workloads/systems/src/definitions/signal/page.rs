@@ -31,7 +31,12 @@ impl Page {
         } else {
             &self.errors
         };
-        let lines = Vec::from_iter(text.lines().map(str::trim).filter(|line| !line.is_empty()));
+        let lines: Vec<_> = text
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .into_iter()
+            .collect();
         // Python names the error in the last line. Most other programs name it in the first line.
         let is_traceback = lines.first().is_some_and(|line| line.starts_with("Traceback"));
         let line = if is_traceback { lines.last() } else { lines.first() };
@@ -173,7 +178,7 @@ impl Compiled {
     /// Returns the selected values as text. A metric can have several series.
     fn values(&self, page: &Page) -> Result<Vec<String>, String> {
         if let Some(pointer) = &self.selector.pointer {
-            return Ok(Vec::from_iter(json(page)?.pointer(pointer).and_then(scalar_text)));
+            return Ok(json(page)?.pointer(pointer).and_then(scalar_text).into_iter().collect());
         }
         let Some((selector, _)) = self.selector.metric.as_deref().and_then(Series::parse) else {
             return Ok(vec![page.body.trim().to_string()]);
@@ -213,13 +218,14 @@ impl Compiled {
             Ok(values) if !values.is_empty() => return format!("{place} is {}", values.join(", ")),
             Ok(_) if self.selector.pointer.is_some() => {
                 let fields = json(page).map(|json| json_fields(&json)).unwrap_or_default();
-                Vec::from_iter(
-                    fields
-                        .into_iter()
-                        .map(|(pointer, value)| format!("{pointer} = {value}")),
-                )
+                fields
+                    .into_iter()
+                    .map(|(pointer, value)| format!("{pointer} = {value}"))
+                    .collect()
             }
-            Ok(_) => Vec::from_iter(parse_metrics(&page.body, "").map(|(series, _)| series.name.to_string())),
+            Ok(_) => parse_metrics(&page.body, "")
+                .map(|(series, _)| series.name.to_string())
+                .collect(),
         };
         others.dedup();
         others.sort_by_cached_key(|other| std::cmp::Reverse(similarity(place, other)));
@@ -247,9 +253,18 @@ pub(super) fn scalar_text(value: &Value) -> Option<String> {
 /// Returns the JSON pointer and the value of each text, number and boolean in a document.
 pub fn json_fields(document: &Value) -> Vec<(String, String)> {
     let children: Vec<(String, &Value)> = match document {
-        Value::Object(fields) => Vec::from_iter(fields.iter().map(|(name, value)| (name.clone(), value))),
-        Value::Array(items) => Vec::from_iter(items.iter().enumerate().map(|(n, item)| (n.to_string(), item))),
-        scalar => return Vec::from_iter(scalar_text(scalar).map(|text| (String::new(), text))),
+        Value::Object(fields) => fields.iter().map(|(name, value)| (name.clone(), value)).collect(),
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .map(|(n, item)| (n.to_string(), item))
+            .collect(),
+        scalar => {
+            return scalar_text(scalar)
+                .map(|text| (String::new(), text))
+                .into_iter()
+                .collect();
+        }
     };
     let below = |(name, child): (String, &Value)| {
         let name = name.replace('~', "~0").replace('/', "~1");

@@ -132,7 +132,7 @@ pub(super) fn belongs_to(
             !signal.has_keys() && (signal.holders > 1 || own.locks(service_recording).len() < 2) && is_covered()
         }
         Capture::Key(slot) => {
-            let keys = BTreeSet::from_iter(timeline.reigns.iter().map(|it| it.key.as_str()));
+            let keys: BTreeSet<_> = timeline.reigns.iter().map(|it| it.key.as_str()).collect();
             let mut values = own.values.iter().filter(|it| it.slot == slot).flat_map(|it| &it.seen);
             signal.has_keys() && values.all(|it| keys.contains(it.1)) && is_covered()
         }
@@ -300,7 +300,7 @@ fn overlap(own: &Activity, capture: Capture, signal: &Signal, service_recording:
         return jobs.repetitions(service_recording).map(without_fault);
     }
     fault_free_groups(own, capture, service_recording).into_values().find_map(|samples| {
-        let turns = Vec::from_iter(samples.chunk_by(|a, b| a.host == b.host).map(|turn| turn[0].host));
+        let turns: Vec<_> = samples.chunk_by(|a, b| a.host == b.host).map(|turn| turn[0].host).collect();
         let [a, b, _, _, ..] = turns[..] else { return None };
         let mut bug = without_fault(format!("{a} and {b} both did the work"));
         bug.what += ". If replicas may take turns, this plan gives false violations: add shape = \"turns\" to [deploy] \

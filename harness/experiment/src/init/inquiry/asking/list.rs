@@ -89,7 +89,7 @@ fn distinct_work<'l, 'a>(all: &'l [Activity<'a>], service_recording: ServiceReco
         })
         .filter(|it| !it.is_error)
     {
-        let samples = Vec::from_iter(own.samples.iter().map(|it| std::ptr::from_ref(*it)));
+        let samples: Vec<_> = own.samples.iter().map(|it| std::ptr::from_ref(*it)).collect();
         let known = samples.iter().filter(|it| covered.contains(*it)).count();
         let is_new = known == 0 || (known < samples.len() && !own.track.is_variant);
         if is_new && !(own.track.is_line && own.behaviour == Behaviour::Once) {
@@ -177,7 +177,11 @@ pub(super) fn example_of(signal: &Signal, service_recording: ServiceRecording) -
 
 fn names(hosts: impl Iterator<Item = Name>, joint: &str) -> String {
     let mut known = BTreeSet::new();
-    Vec::from_iter(hosts.filter(|it| known.insert(*it)).map(|it| it.to_string())).join(joint)
+    hosts
+        .filter(|it| known.insert(*it))
+        .map(|it| it.to_string())
+        .collect::<Vec<_>>()
+        .join(joint)
 }
 
 fn election_choice(signal: Signal, service_recording: ServiceRecording) -> (Choice, Subject) {
@@ -204,12 +208,12 @@ fn election_choice(signal: Signal, service_recording: ServiceRecording) -> (Choi
 }
 
 fn work_choice(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> (Choice, Subject) {
-    let values = Vec::from_iter(
-        own.values
-            .iter()
-            .filter(|it| it.meaning != Meaning::Other && !(it.meaning == Meaning::Token && own.track.is_line))
-            .take(MAX_VALUES),
-    );
+    let values: Vec<_> = own
+        .values
+        .iter()
+        .filter(|it| it.meaning != Meaning::Other && !(it.meaning == Meaning::Token && own.track.is_line))
+        .take(MAX_VALUES)
+        .collect();
     let describe = |(values, number): (&&Values, usize)| {
         let mut known = BTreeSet::new();
         let distinct = values.seen.iter().map(|it| bare(it.1)).filter(|it| known.insert(*it));
@@ -258,13 +262,12 @@ fn work_choice(own: &Activity, all: &[Activity], service_recording: ServiceRecor
 
 fn lanes(periods: impl Iterator<Item = (Name, Nanos, Nanos)>, service_recording: ServiceRecording) -> Lanes {
     let cell = |time: Nanos| (time.0 / (service_recording.view.now().0 / CELLS + 1)).min(CELLS - 1) as usize;
-    let mut lanes = Lanes::from_iter(
-        service_recording
-            .view
-            .hosts
-            .iter()
-            .map(|host| (*host, ".".repeat(CELLS as usize))),
-    );
+    let mut lanes: Lanes = service_recording
+        .view
+        .hosts
+        .iter()
+        .map(|host| (*host, ".".repeat(CELLS as usize)))
+        .collect();
     let faults = service_recording
         .episodes
         .iter()

@@ -144,7 +144,7 @@ impl Asking {
     /// Completes what the trial has found with the work and the answers.
     fn conclude(&mut self, tried: Finding, trial: &Trial, view: View, setting: &Setting) -> Finding {
         let signals = tried.proven.iter().chain(tried.dropped.iter().map(|(it, _)| it));
-        let signals = Vec::from_iter(signals.cloned());
+        let signals: Vec<_> = signals.cloned().collect();
         self.tracks.update(view);
         let list = self.list.take();
         let service_recording = self.service_recording(trial, view);

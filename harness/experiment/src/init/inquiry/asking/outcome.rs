@@ -40,7 +40,7 @@ impl Outcome<'_> {
         // A program that never steps down does not log that line.
         let is_missed = misses.iter().any(|(flag, _)| *flag != "deposed");
         let wished = self.wished(&base, user_hints).filter(|_| !is_missed);
-        let mut notes = Vec::from_iter(misses.into_iter().flat_map(|(_, lines)| lines));
+        let mut notes: Vec<_> = misses.into_iter().flat_map(|(_, lines)| lines).collect();
         let is_unseen = told.draft.elected.is_some() && told.election(view).is_none();
         notes.extend(is_unseen.then(|| "The pattern elected of the draft matches no line.".to_string()));
         let is_missed = is_missed || is_unseen;

@@ -99,8 +99,14 @@ fn other_locks(best: Option<&Signal>, view: View) -> Vec<String> {
         return Vec::new();
     };
     // The lock of an election moves, and a key for each replica does not.
-    let moves =
-        |key: &&str| BTreeSet::from_iter(view.grants().filter(|it| it.key == *key).map(|it| it.holder)).len() > 1;
+    let moves = |key: &&str| {
+        view.grants()
+            .filter(|it| it.key == *key)
+            .map(|it| it.holder)
+            .collect::<BTreeSet<_>>()
+            .len()
+            > 1
+    };
     let lasting = view.recording.grants.lasting_keys(view.hosts, view.now()).into_iter();
     (lasting
         .filter(|key| !lock.keys.contains(*key))

@@ -82,7 +82,7 @@ mod tests {
         ] {
             let message = message(line);
             assert_eq!(message.len(), line.len());
-            assert_eq!(Vec::from_iter(message.split_whitespace()).join(" "), expected);
+            assert_eq!(message.split_whitespace().collect::<Vec<_>>().join(" "), expected);
         }
     }
 }

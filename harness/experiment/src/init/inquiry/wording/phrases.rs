@@ -22,7 +22,7 @@ impl Phrase {
         let pairs = parts.windows(2).filter(|_| parts.len() > 2);
         let longer = pairs.chain((parts.len() > 1).then_some(&parts[..]));
         let choices = (parts.chunks(1).chain(longer)).map(|parts| (rank(&parts.join(" ")), Phrase(parts.to_vec())));
-        let mut choices = Vec::from_iter(choices);
+        let mut choices: Vec<_> = choices.collect();
         // Fields and the later parts of a message have details, which can differ in the next line.
         let text = message_field(line);
         choices.sort_by_cached_key(|(rank, Phrase(parts))| {
@@ -58,7 +58,11 @@ impl Phrase {
     }
 
     pub fn pattern(&self) -> String {
-        Vec::from_iter(self.0.iter().map(|part| regex::escape(part))).join(".*")
+        self.0
+            .iter()
+            .map(|part| regex::escape(part))
+            .collect::<Vec<_>>()
+            .join(".*")
     }
 
     /// Returns a pattern with the group `epoch`, if the line of the new leader has a higher epoch than that of the old.

@@ -21,7 +21,7 @@ static CONSONANTS: LazyLock<Regex> = LazyLock::new(|| regex("[a-z&&[^aeiouy]]{6}
 /// Returns the places of the secrets in `text`.
 pub fn tokens(text: &str) -> Vec<Range<usize>> {
     let masked = text.match_indices(SECRET_PLACEHOLDER);
-    let mut found = Vec::from_iter(masked.map(|(at, own)| at..at + own.len()));
+    let mut found: Vec<_> = masked.map(|(at, own)| at..at + own.len()).collect();
     for path in PATH.captures_iter(text).filter_map(|it| it.get(1)) {
         let odd = LETTERS.find_iter(path.as_str());
         let odd = odd.filter(|it| !WORDS.is_match(it.as_str()) || CONSONANTS.is_match(it.as_str()));
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn words_are_no_tokens() {
-        let found = |text: &'static str| Vec::from_iter(tokens(text).into_iter().map(|it| &text[it]));
+        let found = |text: &'static str| tokens(text).into_iter().map(|it| &text[it]).collect::<Vec<_>>();
         for (text, token) in [
             ("POST chat.test/services/T01/MADEUPMADEUP {}", "MADEUPMADEUP"),
             (

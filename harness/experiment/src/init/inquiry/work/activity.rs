@@ -76,8 +76,8 @@ impl<'a> Activity<'a> {
                 .iter()
                 .any(|(host, time)| *host == it.host && time.contains(&it.time))
         };
-        let hits = Vec::from_iter(track.hits.iter().filter(|hit| counts(&hit.sample)));
-        let samples = Vec::from_iter(hits.iter().map(|&hit| &*hit.sample));
+        let hits: Vec<_> = track.hits.iter().filter(|hit| counts(&hit.sample)).collect();
+        let samples: Vec<_> = hits.iter().map(|&hit| &*hit.sample).collect();
         let first = samples.first()?.host;
         let is_fault_free = |pair: &&[&Sample]| {
             let is_between = |it: &Episode| (pair[0].time..=pair[1].time).contains(&it.start);
@@ -126,11 +126,11 @@ impl<'a> Activity<'a> {
 
     /// Returns `false` if the replicas only repeat the same jobs one after the other, as they can do with migrations.
     fn has_new_jobs(&self, jobs: &Values, service_recording: ServiceRecording) -> bool {
-        let firsts = BTreeSet::from_iter(
-            jobs.fault_free_users(service_recording)
-                .into_values()
-                .map(|own| own[0].time),
-        );
+        let firsts: BTreeSet<_> = jobs
+            .fault_free_users(service_recording)
+            .into_values()
+            .map(|own| own[0].time)
+            .collect();
         let span = firsts.last().zip(firsts.first()).map(|(last, first)| *last - *first);
         span.is_some_and(|span| span * 10 >= self.period * 9)
     }
@@ -152,7 +152,12 @@ impl<'a> Activity<'a> {
     /// Returns `true` if the activity is repeated, and if it has not ended by itself.
     fn goes_on(&self, service_recording: ServiceRecording) -> bool {
         let repeats = |host: &Name| {
-            let own = Vec::from_iter(self.samples.iter().filter(|it| it.host == *host).map(|it| it.time));
+            let own: Vec<_> = self
+                .samples
+                .iter()
+                .filter(|it| it.host == *host)
+                .map(|it| it.time)
+                .collect();
             // A standby also repeats what it does at each change of its role.
             let is_one_reign =
                 |a: &Nanos, b: &Nanos| !service_recording.episodes.iter().any(|it| (*a..*b).contains(&it.start));
@@ -278,7 +283,7 @@ impl<'a> Activity<'a> {
         // Each replica can register itself with a key of its own.
         let is_registration = |own: &Grant| {
             let alike = all.iter().filter(|it| family(&it.key) == family(&own.key));
-            BTreeSet::from_iter(alike.map(|it| it.holder)).len() == service_recording.view.hosts.len()
+            alike.map(|it| it.holder).collect::<BTreeSet<_>>().len() == service_recording.view.hosts.len()
         };
         locks.retain(|it| {
             fault_free
@@ -349,7 +354,7 @@ fn acts_on(track: &Track, lock: &str) -> bool {
 }
 
 fn is_regular(times: impl Iterator<Item = Nanos> + Clone) -> bool {
-    let mut all = Vec::from_iter(gaps(times));
+    let mut all: Vec<_> = gaps(times).into_iter().collect();
     all.sort_unstable();
     all.is_empty() || all[all.len() / 10] * 5 >= all[all.len() * 9 / 10] * 4
 }

@@ -39,7 +39,7 @@ impl<'a> ServiceRecording<'a> {
 
     /// Returns `true` if the samples pass to another replica only with a fault, or with its healing.
     pub fn is_exclusive(self, samples: &[&Sample]) -> bool {
-        let changes = Vec::from_iter(samples.windows(2).filter(|pair| pair[0].host != pair[1].host));
+        let changes: Vec<_> = samples.windows(2).filter(|pair| pair[0].host != pair[1].host).collect();
         let causes = |time: Nanos| {
             let steps = self.episodes.iter().flat_map(|it| [it.start, it.healed]);
             steps.filter(|step| *step < time).count()
@@ -65,7 +65,7 @@ impl<'a> ServiceRecording<'a> {
         let own = family(&grant.key);
         let is_alike = |it: &&Grant| it.key == grant.key || (it.ttl.is_some() && it.key.starts_with(own));
         let fault_free = self.view.grants().take_while(|it| it.start.1 < end);
-        let times = Vec::from_iter(fault_free.filter(is_alike).map(|it| it.start.1));
+        let times: Vec<_> = fault_free.filter(is_alike).map(|it| it.start.1).collect();
         matches!(times[..], [first, .., last] if last - first > end - last)
     }
 }

@@ -53,12 +53,12 @@ impl Slot {
 /// Returns the slots of the statement that `statement_pattern` matches in `example`.
 pub(super) fn slots(statement_pattern: &Regex, example: &str, is_line: bool) -> Vec<Slot> {
     if statement_pattern.capture_names().any(|name| name == Some("key")) {
-        return Vec::from_iter(Slot::new("value", statement_pattern.as_str()));
+        return Slot::new("value", statement_pattern.as_str()).into_iter().collect();
     }
     let mut found = columns(statement_pattern, example);
     let has_columns = !found.is_empty();
     let text = if is_line { message(example) } else { example.into() };
-    let tokens = Vec::from_iter(TOKEN.find_iter(&text));
+    let tokens: Vec<_> = TOKEN.find_iter(&text).collect();
     let values = tokens.windows(2).filter(|pair| is_value(example, pair[1]));
     // A column can hold JSON.
     let values = values.filter(|pair| !has_columns || example[pair[0].end()..].starts_with("\":"));
@@ -86,7 +86,11 @@ fn form(value: &str) -> String {
 fn skeleton(text: &str, is_line: bool) -> String {
     match is_line {
         true => without_values(text),
-        false => Vec::from_iter(STRING.split(text).map(|it| spaced(&without_values(it)))).join(STRING.as_str()),
+        false => STRING
+            .split(text)
+            .map(|it| spaced(&without_values(it)))
+            .collect::<Vec<_>>()
+            .join(STRING.as_str()),
     }
 }
 
@@ -154,7 +158,11 @@ fn columns(statement_pattern: &Regex, text: &str) -> Vec<Slot> {
     let Some(head) = COLUMNS.captures(text) else {
         return Vec::new();
     };
-    let names = Vec::from_iter(head.get(1).into_iter().flat_map(|list| list.as_str().split(',')));
+    let names: Vec<_> = head
+        .get(1)
+        .into_iter()
+        .flat_map(|list| list.as_str().split(','))
+        .collect();
     let slot = |position: usize, name: &str, value: &str| {
         let skipped = match position {
             0 => String::new(),
@@ -164,7 +172,7 @@ fn columns(statement_pattern: &Regex, text: &str) -> Vec<Slot> {
         Slot::new(name, &pattern).filter(|slot| slot.find(text).is_some())
     };
     let name = |n: usize| names.get(n).map_or(format!("column {}", n + 1), |it| it.trim().into());
-    let mut found = Vec::from_iter((0..MAX_SLOTS).map_while(|n| slot(n, &name(n), COLUMN)));
+    let mut found: Vec<_> = (0..MAX_SLOTS).map_while(|n| slot(n, &name(n), COLUMN)).collect();
     for n in 1..found.len() {
         let both = format!("{} and {}", name(n - 1), name(n));
         let pair = slot(n - 1, &both, &format!("{COLUMN},{COLUMN}"));

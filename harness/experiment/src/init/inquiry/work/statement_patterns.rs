@@ -28,7 +28,11 @@ const MAX_PREFIX: usize = 100;
 pub(super) fn of_line(line: &str) -> Vec<String> {
     let text = message_field(line).map_or_else(|| message(line), String::from);
     let phrases = [Phrase::whole(&LINE_VALUE.replace_all(&text, "\t")), Phrase::whole(line)];
-    let mut statement_patterns = Vec::from_iter(phrases.iter().filter(|it| !it.is_empty()).map(Phrase::pattern));
+    let mut statement_patterns: Vec<_> = phrases
+        .iter()
+        .filter(|it| !it.is_empty())
+        .map(Phrase::pattern)
+        .collect();
     statement_patterns.dedup();
     statement_patterns
 }
@@ -36,11 +40,11 @@ pub(super) fn of_line(line: &str) -> Vec<String> {
 /// Returns the usual statement pattern of a request, and then wider and narrower ones.
 pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
     let line = request.line.as_str();
-    let words = Vec::from_iter(line.split(' ').take(4));
+    let words: Vec<_> = line.split(' ').take(4).collect();
     let prefix = |text: &str| {
         format!(
             "^{}",
-            escape(String::from_iter(text.chars().take(MAX_PREFIX)).trim_end())
+            escape(text.chars().take(MAX_PREFIX).collect::<String>().trim_end())
         )
     };
     let values = LITERAL.find(line).map(|it| it.range()).into_iter().chain(tokens(line));

@@ -200,7 +200,7 @@ impl Tracks {
         let words = keys.iter().flat_map(|key| key.split([':', '/']));
         let is_name = |word: &&str| word.len() > 1 && !word.contains(|c: char| c.is_ascii_digit());
         let mut joined = BTreeMap::<(String, bool), usize>::new();
-        for name in BTreeSet::from_iter(words.filter(is_name)).into_iter().map(escape) {
+        for name in words.filter(is_name).collect::<BTreeSet<_>>().into_iter().map(escape) {
             let plain = self
                 .all
                 .iter()

@@ -46,13 +46,13 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], service_recording: Serv
         hits.split_at(hits.partition_point(|hit| hit.sample.time < service_recording.fault_free_until()));
     // The successor of a key shows only when its lease has ended.
     let later = &later[later.len().saturating_sub(MAX_HITS)..];
-    let hits = Vec::from_iter(fault_free.iter().take(MAX_HITS).chain(later).copied());
+    let hits: Vec<_> = fault_free.iter().take(MAX_HITS).chain(later).copied().collect();
     let mut found: Vec<Values> = Vec::new();
     for (slot, place) in track.slots().iter().enumerate() {
-        let seen = Vec::from_iter(
-            hits.iter()
-                .filter_map(|&hit| Some((&*hit.sample, track.value(hit, slot)?))),
-        );
+        let seen: Vec<_> = hits
+            .iter()
+            .filter_map(|&hit| Some((&*hit.sample, track.value(hit, slot)?)))
+            .collect();
         let is_marked = track.is_told && track.regex.as_str() == place.regex.as_str();
         let differs = seen.len() == 1 || seen.iter().any(|(_, value)| *value != seen[0].1);
         // A pattern that misses some requests of its kind would hide their repetitions.
@@ -102,9 +102,9 @@ impl<'a> Values<'a> {
     /// Says which jobs several replicas have done before any fault.
     pub fn repetitions(&self, service_recording: ServiceRecording) -> Option<String> {
         let users = self.fault_free_users(service_recording);
-        let repeated = Vec::from_iter(users.iter().filter(|(_, own)| hosts(own) > 1));
+        let repeated: Vec<_> = users.iter().filter(|(_, own)| hosts(own) > 1).collect();
         let (value, own) = repeated.iter().min_by_key(|(_, own)| own[0].time)?;
-        let names = splitbrain_core::name::format_list(BTreeSet::from_iter(own.iter().map(|it| it.host)));
+        let names = splitbrain_core::name::format_list(own.iter().map(|it| it.host).collect::<BTreeSet<_>>());
         Some(match repeated.len() {
             1 => format!("{names} ran the same job {value:.40}"),
             count => format!(
@@ -124,16 +124,16 @@ fn users<'a>(seen: &[(&'a Sample, &'a str)]) -> BTreeMap<&'a str, Vec<&'a Sample
 }
 
 fn hosts(samples: &[&Sample]) -> usize {
-    BTreeSet::from_iter(samples.iter().map(|it| it.host)).len()
+    samples.iter().map(|it| it.host).collect::<BTreeSet<_>>().len()
 }
 
 /// Returns `true` if several replicas have sent the requests before any fault, and none of them twice.
 fn is_repetition(seen: &[(&Sample, &str)], service_recording: ServiceRecording) -> bool {
-    let fault_free = Vec::from_iter(
-        seen.iter()
-            .map(|it| it.0)
-            .filter(|it| it.time < service_recording.fault_free_until()),
-    );
+    let fault_free: Vec<_> = seen
+        .iter()
+        .map(|it| it.0)
+        .filter(|it| it.time < service_recording.fault_free_until())
+        .collect();
     fault_free.len() > 1 && hosts(&fault_free) == fault_free.len()
 }
 
@@ -239,7 +239,7 @@ fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, service_recording: Service
         .or_else(|| usual_step(first_values()))
         .is_some();
     // A leader can create the ids itself.
-    let is_shared = !service_recording.is_exclusive(&Vec::from_iter(seen.iter().map(|it| it.0)));
+    let is_shared = !service_recording.is_exclusive(&seen.iter().map(|it| it.0).collect::<Vec<_>>());
     let has_locks = || users.len() > 2 && first_values().all(|it| names_lock(it, service_recording));
     match () {
         () if is_clock(seen) => Meaning::Other,
@@ -265,7 +265,7 @@ fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, service_recording: ServiceReco
             .iter()
             .any(|it| words(value).all(|own| words(&it.key).any(|it| it == own)))
     };
-    let is_spread = BTreeSet::from_iter(users.values().filter_map(owner)).len() > 1;
+    let is_spread = users.values().filter_map(owner).collect::<BTreeSet<_>>().len() > 1;
     let has_moved = users.values().any(|own| own.iter().any(|it| it.host != own[0].host));
     let lasts = |own: &Vec<&Sample>| own[own.len() - 1].time > own[0].time + Nanos::secs(1);
     // Locks can have only numbers.
@@ -294,7 +294,7 @@ fn is_clock(seen: &[(&Sample, &str)]) -> bool {
 /// Returns the step at which most values follow each other, if they do.
 fn usual_step<'a>(values: impl Iterator<Item = &'a str>) -> Option<u128> {
     let numbers = values.map(position).collect::<Option<BTreeSet<u128>>>()?;
-    let steps = Vec::from_iter(numbers.iter().zip(numbers.iter().skip(1)).map(|(a, b)| b - a));
+    let steps: Vec<_> = numbers.iter().zip(numbers.iter().skip(1)).map(|(a, b)| b - a).collect();
     let shortest = steps.iter().min();
     let usual = steps.iter().filter(|step| Some(*step) == shortest).count();
     // The failover can leave one gap.

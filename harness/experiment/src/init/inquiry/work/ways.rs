@@ -27,7 +27,9 @@ type Turn<'l, 'a> = &'l [&'a Sample];
 /// Returns the turns before the first fault.
 fn turns<'l, 'a>(own: &'l Activity<'a>, service_recording: ServiceRecording) -> Vec<Turn<'l, 'a>> {
     let is_close = |gap: Nanos| own.period > RARE && gap * 8 < own.period;
-    Vec::from_iter((own.fault_free(service_recording)).chunk_by(|a, b| a.host == b.host && is_close(b.time - a.time)))
+    (own.fault_free(service_recording))
+        .chunk_by(|a, b| a.host == b.host && is_close(b.time - a.time))
+        .collect()
 }
 
 /// Returns the time around a turn in which its other requests and lines lie.
@@ -48,7 +50,7 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
     }
     let turns = turns(own, service_recording);
     let claims = all.iter().filter(|it| it.is_locking && !it.track.is_line);
-    let claims = Vec::from_iter(claims.flat_map(|it| it.fault_free(service_recording)));
+    let claims: Vec<_> = claims.flat_map(|it| it.fault_free(service_recording)).collect();
     let alternates = turns.windows(2).filter(|it| it[0][0].host != it[1][0].host).count() >= 3;
     let recurring = service_recording
         .view
@@ -77,7 +79,7 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
 /// Returns the time from one turn to the next, if it is regular. The starts of the replicas can cause further turns.
 fn period(turns: &[Turn], own: &Activity) -> Option<Nanos> {
     let gaps = turns.windows(2).map(|pair| pair[1][0].time - pair[0][0].time);
-    let gaps = Vec::from_iter(gaps.skip_while(|gap| *gap * 2 < own.period));
+    let gaps: Vec<_> = gaps.skip_while(|gap| *gap * 2 < own.period).collect();
     let shortest = *gaps.iter().min()?;
     let longest = *gaps.iter().max()?;
     let seconds = (shortest + Nanos::millis(500)).0 / Nanos::secs(1).0;
@@ -118,13 +120,13 @@ pub fn may_recur(all: &[Activity], service_recording: ServiceRecording) -> bool 
 
 /// Returns a pattern for the read of the written object that precedes most writes. A read before the lock is no begin.
 fn preceding_read(own: &Activity, service_recording: ServiceRecording) -> Option<String> {
-    let head = String::from_iter(own.track.example().split_inclusive(' ').take(3));
+    let head: String = own.track.example().split_inclusive(' ').take(3).collect();
     let is_own = |it: &StepEvent| !it.object().is_empty() && !it.is_commit() && contains_word(&head, it.object());
     let mut reads = Vec::new();
     let mut writes = 0;
     for host in service_recording.view.hosts {
         let steps = service_recording.view.recording.steps.iter().filter(|it| it.0 == *host);
-        let mut steps = Vec::from_iter(steps.map(|it| &it.1));
+        let mut steps: Vec<_> = steps.map(|it| &it.1).collect();
         steps.sort_by_key(|it| it.sent);
         for (position, _) in steps.iter().enumerate().filter(|(_, it)| is_own(it) && !it.reads) {
             let earlier = steps[..position].iter().rev();
@@ -154,14 +156,16 @@ fn lines_of_turns(
         line.fault_free(service_recording).len() == turns.len()
             && line.fault_free(service_recording).iter().zip(turns).all(fits)
     };
-    let mut lines = Vec::from_iter(
-        lines
-            .filter(|it| it.track.regex.captures_len() == 1)
-            .filter(is_once_each),
-    );
+    let mut lines: Vec<_> = lines
+        .filter(|it| it.track.regex.captures_len() == 1)
+        .filter(is_once_each)
+        .collect();
     lines.sort_by_key(|it| it.samples[0].time);
     let precedes = |line: &Activity| line.samples.iter().zip(turns).all(|(it, turn)| it.time < turn[0].time);
-    Vec::from_iter(lines.iter().map(|it| (it.track.regex.to_string(), precedes(it))))
+    lines
+        .iter()
+        .map(|it| (it.track.regex.to_string(), precedes(it)))
+        .collect()
 }
 
 /// Returns `true` if the other replicas were refused at each turn. Each one then has its own timer, and the lock only
@@ -195,12 +199,11 @@ pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceReco
     let period = period(&turns, own).filter(|_| is_promised);
     let read = preceding_read(own, service_recording).filter(|_| !own.track.is_line);
     let begins = read.or(first_line.filter(|_| own.period > RARE).map(|it| it.0.clone()));
-    let locks = Vec::from_iter(
-        service_recording
-            .view
-            .grants()
-            .filter(|it| service_recording.recurs(it) || own.period > RARE),
-    );
+    let locks: Vec<_> = service_recording
+        .view
+        .grants()
+        .filter(|it| service_recording.recurs(it) || own.period > RARE)
+        .collect();
     let lease = locks.iter().filter_map(|it| it.ttl).filter(|it| *it <= MAX_LEASE).max();
     let unstated = USUAL_TIMEOUT.max(period.filter(|_| locks.is_empty()).unwrap_or_default());
     let way = Way {

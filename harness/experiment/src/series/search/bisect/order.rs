@@ -41,7 +41,7 @@ pub(super) fn edges(results: &Results) -> [Option<Edge>; 2] {
 pub(super) fn next(results: &Results) -> Option<usize> {
     let untested = indices(results, None);
     let is_decided = |index: &usize| matches!(results[*index], Some(VersionResult::Bad | VersionResult::Good));
-    let decided = Vec::from_iter((0..results.len()).filter(is_decided));
+    let decided: Vec<_> = (0..results.len()).filter(is_decided).collect();
     // The oldest and the newest version that can run are first.
     let oldest = (untested.clone().min()).filter(|index| decided.first().is_none_or(|first| index < first));
     let newest = (untested.clone().max()).filter(|index| decided.last().is_none_or(|last| index > last));
@@ -49,12 +49,18 @@ pub(super) fn next(results: &Results) -> Option<usize> {
         return Some(index);
     }
     let gaps = match results.contains(&Some(VersionResult::Bad)) {
-        true => Vec::from_iter((edges(results).into_iter().flatten()).map(|edge| (edge.good, edge.bad))),
+        true => (edges(results).into_iter().flatten())
+            .map(|edge| (edge.good, edge.bad))
+            .collect::<Vec<_>>(),
         // The anomaly can have come and gone between any two good versions.
-        false => Vec::from_iter(decided.windows(2).map(|pair| (pair[0], pair[1]))),
+        false => decided.windows(2).map(|pair| (pair[0], pair[1])).collect::<Vec<_>>(),
     };
-    let inside =
-        |(a, b): (usize, usize)| Vec::from_iter(untested.clone().filter(|index| (a.min(b)..a.max(b)).contains(index)));
+    let inside = |(a, b): (usize, usize)| {
+        untested
+            .clone()
+            .filter(|index| (a.min(b)..a.max(b)).contains(index))
+            .collect::<Vec<_>>()
+    };
     let widest = gaps.into_iter().map(inside).max_by_key(Vec::len)?;
     widest.get(widest.len() / 2).copied()
 }
@@ -78,12 +84,14 @@ mod tests {
         const COUNT: usize = 7;
         for (start, end) in (0..=COUNT).flat_map(|end| (0..=end).map(move |start| (start, end))) {
             for skipped in 0..1 << COUNT {
-                let truth = Vec::from_iter((0..COUNT).map(|index| match index {
-                    _ if skipped >> index & 1 == 1 => Skipped,
-                    _ if (start..end).contains(&index) => Bad,
-                    _ => Good,
-                }));
-                let all = Vec::from_iter(truth.iter().copied().map(Some));
+                let truth: Vec<_> = (0..COUNT)
+                    .map(|index| match index {
+                        _ if skipped >> index & 1 == 1 => Skipped,
+                        _ if (start..end).contains(&index) => Bad,
+                        _ => Good,
+                    })
+                    .collect();
+                let all: Vec<_> = truth.iter().copied().map(Some).collect();
                 assert_eq!(bisect(&truth).0, edges(&all), "{truth:?}");
             }
         }
@@ -92,7 +100,7 @@ mod tests {
     #[test]
     fn one_change_needs_a_logarithmic_number_of_versions() {
         for fixed in 1..66 {
-            let truth = Vec::from_iter((0..66).map(|index| if index < fixed { Bad } else { Good }));
+            let truth: Vec<_> = (0..66).map(|index| if index < fixed { Bad } else { Good }).collect();
             let (edges, tested) = bisect(&truth);
             let good = fixed;
             let bad = fixed - 1;

@@ -20,7 +20,12 @@ pub(super) fn expand(entries: &[String]) -> Result<Vec<String>, String> {
         return Err(format!("a bisection needs 2 to {MAX_VERSIONS} versions"));
     }
     // A suffix such as `-rc1` has no general order, so only the numbers before it are compared.
-    let numbers = |version: &str| Vec::from_iter(version.split(['.', '-']).map_while(|part| part.parse::<u64>().ok()));
+    let numbers = |version: &str| {
+        version
+            .split(['.', '-'])
+            .map_while(|part| part.parse::<u64>().ok())
+            .collect::<Vec<_>>()
+    };
     for (index, version) in versions.iter().enumerate().skip(1) {
         let previous = &versions[index - 1];
         if versions[..index].contains(version) || numbers(previous) > numbers(version) {
@@ -33,7 +38,7 @@ pub(super) fn expand(entries: &[String]) -> Result<Vec<String>, String> {
 }
 
 fn range(first: &str, last: &str) -> Option<Vec<String>> {
-    let [first, last] = [first, last].map(|version| Vec::from_iter(version.split('.')));
+    let [first, last] = [first, last].map(|version| version.split('.').collect::<Vec<_>>());
     let place = first.iter().zip(&last).position(|(a, b)| a != b)?;
     let from = first[place].parse::<u64>().ok()?;
     let to = last[place].parse::<u64>().ok()?;
@@ -51,7 +56,7 @@ mod tests {
     use super::*;
 
     fn expanded(text: &str) -> Result<String, String> {
-        expand(&Vec::from_iter(text.split(',').map(String::from))).map(|versions| versions.join(" "))
+        expand(&text.split(',').map(String::from).collect::<Vec<_>>()).map(|versions| versions.join(" "))
     }
 
     #[test]

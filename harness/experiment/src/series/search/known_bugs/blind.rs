@@ -87,7 +87,7 @@ impl Harness {
         result: &mut BlindSearch,
     ) -> Result<(), Error> {
         let began = Instant::now();
-        let kinds = Vec::from_iter(entry.signatures.iter().flat_map(finding_kinds));
+        let kinds: Vec<_> = entry.signatures.iter().flat_map(finding_kinds).collect();
         plan.seed = Some(result.seed);
         // The search has no corpus, because schedules from earlier commands would be hints.
         let search = SearchOptions {

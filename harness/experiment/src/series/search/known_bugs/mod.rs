@@ -60,7 +60,7 @@ impl Harness {
     /// Returns an error if the history of the run is missing or invalid.
     pub fn match_entry(&self, entry: &Entry, folder: &Path) -> Result<Option<String>, Error> {
         let run = self.check(folder)?;
-        let hosts = Vec::from_iter(run.history.header.hosts.iter().map(|host| host.name));
+        let hosts: Vec<_> = run.history.header.hosts.iter().map(|host| host.name).collect();
         let is_logged = |pattern: &Pattern| {
             let mut is_found = false;
             splitbrain_host::logs::read_timed_lines(folder, &hosts, |_, _, _, line| {

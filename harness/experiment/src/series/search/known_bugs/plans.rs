@@ -39,7 +39,7 @@ fn deployment(entry: &Entry, version: &Version) -> Table {
     plan.insert("name".into(), entry.name.as_str().into());
     plan.insert("system".into(), version.system.as_str().into());
     if let Some(servers) = &version.servers {
-        let deploy = Table::from_iter([("servers".into(), servers.as_str().into())]);
+        let deploy: Table = [("servers".into(), servers.as_str().into())].into_iter().collect();
         plan.insert("deploy".into(), deploy.into());
     }
     plan

@@ -63,7 +63,7 @@ fn body(host: usize, line: String) -> Body {
             };
         }
     };
-    let kind = Vec::from_iter(line.split(' ').take(words)).join(" ");
+    let kind = line.split(' ').take(words).collect::<Vec<_>>().join(" ");
     UnsolicitedEvent::Sampled(Box::new(SampledRequest {
         line,
         kind,
@@ -138,7 +138,7 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
     let mut members = vec![0, 1, 2];
     let mut fault = None::<(usize, u64)>;
     let mut asked = None;
-    let mut bodies = Vec::from_iter((0..3).flat_map(start));
+    let mut bodies: Vec<_> = (0..3).flat_map(start).collect();
     let mut fault_free = Vec::new();
     let mut is_fault_free = true;
     for second in 1..900 {
@@ -199,7 +199,7 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
 }
 
 fn when(is_due: bool, text: String) -> Vec<String> {
-    Vec::from_iter(is_due.then_some(text))
+    is_due.then_some(text).into_iter().collect()
 }
 
 fn invoices(turn: &Turn) -> Vec<String> {

@@ -84,7 +84,7 @@ proptest! {
         prop_assert!(seen.discovery.is_complete() || (is_pool && !is_told), "{}", seen.text);
         let choices = &seen.discovery.question().choices;
         let own = choices.iter().filter(|it| word.is_some_and(|word| it.example.contains(word)));
-        let own = Vec::from_iter(own.map(|it| it.number));
+        let own: Vec<_> = own.map(|it| it.number).collect();
         prop_assert!(!own.is_empty(), "{choices:?}");
         let answers = seen.discovery.answers().iter().map(|(pick, it)| (own.contains(&pick.choice), it));
         for (is_own, found) in answers.chain([(seen.discovery.is_complete(), &seen.discovery)]) {

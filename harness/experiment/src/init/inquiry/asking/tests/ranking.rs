@@ -10,7 +10,7 @@ fn the_write_that_moves_is_first_and_noise_is_no_choice() {
         "{}",
         seen.text
     );
-    let examples = Vec::from_iter(seen.discovery.question().choices.iter().map(|it| &it.example));
+    let examples: Vec<_> = seen.discovery.question().choices.iter().map(|it| &it.example).collect();
     assert!(examples[0].contains("invoices"), "{examples:?}");
     assert!(
         !examples
@@ -102,7 +102,7 @@ fn the_consumer_of_a_queue_ranks_before_its_producer() {
         let new = id(turn.second);
         let old = id(turn.second - 1);
         let texts = [format!("LPUSH orders {new}"), format!("LPUSH receipts {old}")];
-        Vec::from_iter(texts.into_iter().filter(|_| turn.owns(turn.second)))
+        texts.into_iter().filter(|_| turn.owns(turn.second)).collect::<Vec<_>>()
     });
     assert!(
         seen.observe.write_patterns().concat().contains("receipts"),
@@ -252,7 +252,7 @@ fn migrations(turn: &Turn) -> Vec<String> {
         .second
         .checked_sub(turn.host as u64 * 8)
         .filter(|id| (1..4).contains(id));
-    Vec::from_iter(id.map(row))
+    id.map(row).into_iter().collect()
 }
 
 #[test]
