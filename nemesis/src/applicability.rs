@@ -151,7 +151,10 @@ impl FaultScope {
                 return Err(format!("{name} of target {target} needs 2 servers"));
             }
             Target::RaftLeader | Target::Follower | Target::ServerOfLeader => {
-                (topology.replicas().into_iter()).try_for_each(|host| self.check_host(topology, host))?;
+                topology
+                    .replicas()
+                    .into_iter()
+                    .try_for_each(|host| self.check_host(topology, host))?;
             }
             Target::Leader | Target::NonLeader if topology.observable(&hosts).is_empty() => {
                 return Err(format!(

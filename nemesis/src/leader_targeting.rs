@@ -71,7 +71,9 @@ impl LeaderTargeting {
             )),
             None => Ok(LeaderTargeting {
                 can_all_lead: !holders.shape().is_single() || plan.subject() == Subject::Database,
-                work_gap: (plan.deploy.judged_signal())
+                work_gap: plan
+                    .deploy
+                    .judged_signal()
                     .filter(|signal| signal.elected.is_none() && !signal.is_sampled())
                     .map(|signal| signal.idle.unwrap_or_default()),
                 holders,
@@ -110,7 +112,8 @@ impl LeaderTargeting {
         // If the epochs are equal, `rev` selects the first host in alphabetical order.
         let best = claims.rev().max_by_key(|(_, claim)| claim.epoch);
         // A candidate of the protocol can report only the reigns of its keys, which the plan lists.
-        (best.map(|(host, claim)| (*host, *claim))).or_else(|| self.holders.declared_keys().find_map(of_key))
+        best.map(|(host, claim)| (*host, *claim))
+            .or_else(|| self.holders.declared_keys().find_map(of_key))
     }
 
     fn is_pool(&self) -> bool {

@@ -32,7 +32,9 @@ impl OpenEffect {
     }
 
     fn is_reconfiguration(&self) -> bool {
-        (self.healing.iter()).any(|action| matches!(action, Action::Reconfigure { .. }))
+        self.healing
+            .iter()
+            .any(|action| matches!(action, Action::Reconfigure { .. }))
     }
 
     fn is_cut(&self) -> bool {
@@ -192,7 +194,9 @@ impl Ledger {
             FaultKind::Kill | FaultKind::Pause | FaultKind::Disk | FaultKind::Terminate
         );
         let fits = |open| (fits_point && open == FaultKind::Point) || (joins_clock && open == FaultKind::Clock);
-        (self.open.iter()).any(|fault| fault.effect.affects(host) && !fits(fault.effect.kind.family()))
+        self.open
+            .iter()
+            .any(|fault| fault.effect.affects(host) && !fits(fault.effect.kind.family()))
     }
 
     /// Returns `true` while a clock is being set, or is being healed, which can restart its host.
@@ -202,7 +206,9 @@ impl Ledger {
             State::ActiveUntil(_) => fault.healed > 0,
             State::Failed => false,
         };
-        (self.open.iter()).any(|fault| fault.effect.kind == FaultKind::Clock && moves(fault))
+        self.open
+            .iter()
+            .any(|fault| fault.effect.kind == FaultKind::Clock && moves(fault))
     }
 
     /// Returns `true` if `fault` has skewed the clock of a host that a later fault has stopped. Only a process that
@@ -236,7 +242,9 @@ impl Ledger {
 
     /// Returns `true` while the fault of a step is not in place. The next fault would provoke the step too early.
     pub(crate) fn is_arming(&self) -> bool {
-        (self.open.iter()).any(|it| it.state == State::Injecting && it.effect.injection.step_fault().is_some())
+        self.open
+            .iter()
+            .any(|it| it.state == State::Injecting && it.effect.injection.step_fault().is_some())
     }
 
     /// Leaves the fault of a step only on `host`, which has sent the request. Returns its planned duration, once.

@@ -401,7 +401,7 @@ impl Nemesis {
                 hold.into_iter()
                     .for_each(|entry| self.schedule.insert_derived(entry, &self.topology));
             }
-            (self.ledger).move_end(*fault, |lasting| {
+            self.ledger.move_end(*fault, |lasting| {
                 faults::end_of_step(catch, lasting, self.recovery_timeout, !shape.has_leaders())
             });
         }
@@ -413,7 +413,7 @@ impl Nemesis {
         self.ledger.notify(event);
         self.caught_writes.apply_event(event, self.leaders.holders.shape());
         for (fault, catch) in &self.caught_writes.0 {
-            (self.ledger).move_end(*fault, |lasting| {
+            self.ledger.move_end(*fault, |lasting| {
                 faults::end_of_catch(catch, lasting, self.recovery_timeout)
             });
         }
@@ -445,7 +445,8 @@ impl Nemesis {
             }
             _ => {}
         }
-        (self.triggers).notify(event, self.elapsed(event.time), &self.topology, &self.leaders.holders);
+        self.triggers
+            .notify(event, self.elapsed(event.time), &self.topology, &self.leaders.holders);
         self.notes.extend(self.leaders.notify(event));
     }
 }

@@ -134,7 +134,9 @@ impl Triggers {
             let when = planned.entry.when.as_ref();
             let host = when.and_then(|when| match planned.entry.of.as_ref().and_then(Target::key) {
                 Some(key) => leader_of_key(when, key, event, topology, holders),
-                None => (matching_hosts(when, event, topology).iter().copied())
+                None => matching_hosts(when, event, topology)
+                    .iter()
+                    .copied()
                     .find(|host| is_selected(&planned.entry.of, *host)),
             });
             if let Some(host) = host {

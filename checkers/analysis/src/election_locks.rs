@@ -93,7 +93,7 @@ impl ElectionLock<'_> {
     fn only_guards_starts(&self, first: &ReignInterval, reigns: &[ReignInterval]) -> bool {
         let elected = first.first_evidence.time;
         let led_until = first.definitely_led_until().time;
-        let during = (self.holds.iter()).filter(|hold| hold.grant.from().time <= led_until);
+        let during = self.holds.iter().filter(|hold| hold.grant.from().time <= led_until);
         let (own, others): (Vec<&Hold>, Vec<_>) = during.partition(|hold| hold.is_at_start_of(first));
         let ends_by = |time: Nanos| own.iter().all(|hold| hold.is_given_back() && hold.grant.until() < time);
         !own.is_empty()

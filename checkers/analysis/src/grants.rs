@@ -100,7 +100,10 @@ impl GrantLog {
             }
             _ if self.witnesses.is_empty() => {}
             Body::Started { host, .. } => self.lose_contact(*host, at),
-            _ => (event.killed_or_exited_hosts().iter()).for_each(|host| self.lose_contact(*host, at)),
+            _ => event
+                .killed_or_exited_hosts()
+                .iter()
+                .for_each(|host| self.lose_contact(*host, at)),
         }
     }
 

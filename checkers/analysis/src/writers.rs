@@ -147,7 +147,9 @@ impl Writers {
         };
         for host in event.killed_or_exited_hosts().iter().chain(&started) {
             self.hosts.remove(host);
-            (self.keys.values_mut()).for_each(|writers| writers.retain(|it| it.host != *host));
+            self.keys
+                .values_mut()
+                .for_each(|writers| writers.retain(|it| it.host != *host));
         }
         if let Some(host) = started {
             self.hosts.entry(host).or_default().started = event.time;
@@ -294,7 +296,10 @@ mod tests {
         for (millis, host, fields) in writes {
             let now = Nanos::millis(millis);
             let mut write = json!({"kind": "SET", "protocol": "redis", "outcome": "ok", "sent": now, "ended": now});
-            (write.as_object_mut().unwrap()).extend(fields.as_object().cloned().unwrap_or_default());
+            write
+                .as_object_mut()
+                .unwrap()
+                .extend(fields.as_object().cloned().unwrap_or_default());
             events.extend(writers.expire(now));
             events.extend(writers.note_write(host.parse().unwrap(), &serde_json::from_value(write).unwrap(), now));
         }

@@ -13,7 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: "address",
     about: "measures who answers at a virtual address, and for how long nobody does",
-    applies: |header| (header.plan.deploy.judged_signal()).is_some_and(|signal| signal.address.is_some()),
+    applies: |header| {
+        header
+            .plan
+            .deploy
+            .judged_signal()
+            .is_some_and(|signal| signal.address.is_some())
+    },
     new: || Box::<Address>::default(),
 };
 
@@ -75,7 +81,9 @@ impl Checker for Address {
         match &event.body {
             Body::Reached { host: client, by } => self.note(*client, *by, event.time, state),
             Body::Fault(step) if event.kind == Kind::Invoke => {
-                (step.targets.iter()).for_each(|target| self.end_silence(*target, event.time));
+                step.targets
+                    .iter()
+                    .for_each(|target| self.end_silence(*target, event.time));
                 self.targets.insert(step.fault, step.targets.clone());
             }
             Body::Heal(step) if event.kind == Kind::Ok && step.ends_fault() => {
@@ -99,7 +107,10 @@ impl Checker for Address {
             return Verdict::not_applicable(CHECKER.name, why);
         }
         let end = state.last_position.map_or(Nanos::ZERO, |last| last.time);
-        let longest = (self.silent.values()).fold(self.longest, |longest, since| longest.max(end - *since));
+        let longest = self
+            .silent
+            .values()
+            .fold(self.longest, |longest, since| longest.max(end - *since));
         let mut named: Vec<_> = self.answerers.iter().take(MAX_NAMED).map(Name::as_str).collect();
         named.extend((self.answerers.len() > MAX_NAMED).then_some("others"));
         let silence = match longest {

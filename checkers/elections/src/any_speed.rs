@@ -88,7 +88,10 @@ impl Run<'_> {
     fn has_dead_lock(&self) -> bool {
         let mut log = GrantLog::default();
         self.events.iter().for_each(|event| log.apply_event(event));
-        let verdicts = (self.verdicts.iter()).filter(|it| it.checker == Guarantee::LockExpiry.name());
+        let verdicts = self
+            .verdicts
+            .iter()
+            .filter(|it| it.checker == Guarantee::LockExpiry.name());
         let evidence: Vec<_> = verdicts
             .flat_map(|it| &it.anomalies)
             .flat_map(|it| &it.evidence)

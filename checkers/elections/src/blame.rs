@@ -70,7 +70,7 @@ pub(crate) fn old_leader(state: &State, a: &ReignInterval, b: &ReignInterval) ->
 /// that a wrong blame cannot take an excuse away from the earlier leader.
 pub(crate) fn rivals(state: &State, reigns: &[&ReignInterval], began: Nanos) -> Rivals {
     let is_successor = |new: &ReignInterval| {
-        (reigns.iter().filter(|old| old.host != new.host)).all(|old| {
+        reigns.iter().filter(|old| old.host != new.host).all(|old| {
             old.first_evidence < new.first_evidence
                 && old_leader(state, old, new).is_some_and(|blame| blame.host == old.host)
         })
@@ -82,9 +82,7 @@ pub(crate) fn rivals(state: &State, reigns: &[&ReignInterval], began: Nanos) -> 
     let later = all[all.partition_point(|reign| Some(reign.first_evidence) < first)..].iter();
     let between = later.take_while(|reign| reign.first_evidence.time <= began);
     Rivals {
-        hosts: (reigns.iter().copied().chain(between))
-            .map(|reign| reign.host)
-            .collect(),
+        hosts: reigns.iter().copied().chain(between).map(|reign| reign.host).collect(),
         stale: stale.map(|reign| reign.host).collect(),
         began,
         noticed: None,
@@ -122,7 +120,10 @@ fn was_disabled(state: &State, own: &ReignInterval, other: &ReignInterval) -> bo
 fn returned_as_leader(state: &State, own: &ReignInterval, other: &ReignInterval) -> bool {
     let claimed = own.first_evidence.time;
     let since = (claimed - state.header.failure_timeout()).max(other.first_evidence.time);
-    (state.fault_log.next_restart(own.host, since)).is_some_and(|restart| restart <= claimed)
+    state
+        .fault_log
+        .next_restart(own.host, since)
+        .is_some_and(|restart| restart <= claimed)
 }
 
 fn lost_writes(state: &State, own: &ReignInterval, other: &ReignInterval) -> bool {

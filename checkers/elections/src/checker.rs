@@ -123,7 +123,10 @@ impl Judge {
         let state = State::new(header);
         let checkers = crate::checkers_of(&state.header);
         Judge {
-            keyed: (state.shape.is_keyed()).then(|| Box::new(KeyedHistory::new(&state.header))),
+            keyed: state
+                .shape
+                .is_keyed()
+                .then(|| Box::new(KeyedHistory::new(&state.header))),
             derived_reigns: DerivedReigns::of(&state.header.plan).map(Box::new),
             ..Judge::with(state, &checkers)
         }

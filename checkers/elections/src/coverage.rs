@@ -281,7 +281,9 @@ impl Checker for Coverage {
                 verdict.summary +=
                     &format!("; the machine was overloaded: the scheduling delay reached {delay} (limit: {limit})");
             }
-            (verdict.measurements).push(figure(SCHEDULING_DELAY, delay.as_secs_f64(), "s"));
+            verdict
+                .measurements
+                .push(figure(SCHEDULING_DELAY, delay.as_secs_f64(), "s"));
         }
         if let Some(rate) = self.rate.rate_if_below_plan(&state.header.plan) {
             verdict.summary += &format!(

@@ -36,7 +36,8 @@ fn applies(header: &Header, guarantee: Guarantee) -> bool {
 /// Returns the verdict of a run in which no host restarted, so that the checker could not have failed.
 fn without_restart(checker: &str, state: &State) -> Option<Verdict> {
     let mut hosts = state.header.hosts.iter();
-    (hosts.all(|host| state.beliefs.incarnation(host.name) < 2))
+    hosts
+        .all(|host| state.beliefs.incarnation(host.name) < 2)
         .then(|| Verdict::not_applicable(checker, "no host restarted"))
 }
 

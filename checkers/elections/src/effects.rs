@@ -122,10 +122,10 @@ impl Effects {
             .enumerate()
             .filter(|(_, reign)| reign.host == host)
             .collect();
-        let silent: u64 = (own
+        let silent: u64 = own
             .iter()
-            .map(|(n, reign)| self.silent_returns(reign, &reigns[n + 1..])))
-        .sum();
+            .map(|(n, reign)| self.silent_returns(reign, &reigns[n + 1..]))
+            .sum();
         let is_final_leader = matches!(state.final_agreement(), Agreement::Agreed(leader, _) if leader.host == host);
         let unseen_at_end = u64::from(last.host == host && !is_final_leader);
         let blind = self.blind_periods.get(&host).copied().unwrap_or(0);
@@ -218,7 +218,10 @@ fn uncountable_reigns(state: &State) -> Option<&'static str> {
     let shortest = SHORT_REIGN + signal.and_then(|signal| signal.interval).unwrap_or_default() * 2;
     let reigns = state.beliefs.reigns();
     let is_short = |reign: &&ReignInterval| {
-        (reign.end.as_ref()).is_some_and(|(end, _)| end.time < reign.first_evidence.time + shortest)
+        reign
+            .end
+            .as_ref()
+            .is_some_and(|(end, _)| end.time < reign.first_evidence.time + shortest)
     };
     let are_most_short = reigns.iter().filter(is_short).count() * 2 >= reigns.len();
     match reigns {

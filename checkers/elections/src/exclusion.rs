@@ -328,7 +328,11 @@ impl OverlapPeriod<'_> {
             let reigns: Vec<_> = self.reigns.iter().map(|proven| proven.reign).collect();
             return found.judge_parts([part(&reigns, self.from, running, state)], state);
         }
-        let pairs = (self.reigns.iter().enumerate()).flat_map(|(n, b)| self.reigns[..n].iter().map(move |a| (a, b)));
+        let pairs = self
+            .reigns
+            .iter()
+            .enumerate()
+            .flat_map(|(n, b)| self.reigns[..n].iter().map(move |a| (a, b)));
         let parts = pairs.filter_map(|(a, b)| {
             let from = a.from.max(b.from).time;
             let to = a.to.min(b.to).time;
@@ -432,7 +436,9 @@ impl Checker for Exclusion {
             figure("longest split brain", longest.as_secs_f64(), "s"),
             figure("longest split brain without pauses", running.as_secs_f64(), "s"),
         ];
-        (verdict.measurements).extend((lasting > 0).then(|| figure("split brains until the end", lasting as f64, "")));
+        verdict
+            .measurements
+            .extend((lasting > 0).then(|| figure("split brains until the end", lasting as f64, "")));
         verdict
     }
 }

@@ -168,11 +168,17 @@ pub(crate) fn of_rows<'a>(state: &'a State, fact: &Fact, wrong: u64, all: u64) -
         fault.into_iter().for_each(|fault| excuse.add(fault));
     }
     let duration = fact.to - state.phases.get(&RunPhase::Faults).map_or(Nanos::ZERO, |at| at.time);
-    let explained = (excuse.faults.iter()).fold(Nanos::ZERO, |sum, it| sum + longest_overlap(state, it).min(duration));
+    let explained = excuse
+        .faults
+        .iter()
+        .fold(Nanos::ZERO, |sum, it| sum + longest_overlap(state, it).min(duration));
     let rate = all as f64 / duration.as_secs_f64();
     if excuse.is_complete() && wrong as f64 > 1.0 + rate * explained.as_secs_f64() {
         let own: Vec<_> = reigns.iter().filter(|reign| fact.hosts.contains(&reign.host)).collect();
-        let mut pairs = (own.iter().enumerate()).flat_map(|(n, new)| own[..n].iter().map(move |old| (old, new)));
+        let mut pairs = own
+            .iter()
+            .enumerate()
+            .flat_map(|(n, new)| own[..n].iter().map(move |old| (old, new)));
         let too_long = pairs.find(|(old, new)| {
             let end = old.definitely_led_until().min(new.definitely_led_until()).time;
             state.time_at_once(&[old.host, new.host], new.first_evidence.time, end) > explained.max(notice)
@@ -513,7 +519,7 @@ pub(crate) fn touches(state: &State, fault: &LoggedFault, hosts: &[Name]) -> boo
     let matters = |host: Name| hosts.contains(&host) || is_server(state, host);
     match (&fault.action, fault.action.cut_links()) {
         (Action::Shape { links, .. }, _) | (_, Some(links)) => {
-            (links.to_vec().iter()).any(|link| matters(link.src) && matters(link.dst))
+            links.to_vec().iter().any(|link| matters(link.src) && matters(link.dst))
         }
         (action, None) => fault.kind == FaultKind::Command || action.hosts().iter().any(|host| matters(*host)),
     }

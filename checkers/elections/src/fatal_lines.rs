@@ -81,10 +81,13 @@ impl Checker for FatalLines {
         };
         let first_fault = state.fault_log.faults().iter().find(|fault| fault.id.is_some());
         let setup_end = state.phases.get(&RunPhase::Faults).map(|at| at.time);
-        let fault_free_until = (first_fault.map(|fault| fault.from).or(setup_end))
+        let fault_free_until = first_fault
+            .map(|fault| fault.from)
+            .or(setup_end)
             .filter(|_| state.promise_for(Guarantee::FatalLines).is_none());
-        let (notes, groups): (Vec<&Group>, Vec<&Group>) =
-            (all.values()).partition(|group| Some(group.first.0.time) < fault_free_until);
+        let (notes, groups): (Vec<&Group>, Vec<&Group>) = all
+            .values()
+            .partition(|group| Some(group.first.0.time) < fault_free_until);
         let mut summary = match (groups.len(), notes.len()) {
             (0, 0) => "no log has a fatal line".to_string(),
             (0, _) => "no fault caused a new fatal line".to_string(),

@@ -15,7 +15,8 @@ const MAX_RETRANSMISSION: Nanos = Nanos::secs(120);
 pub(crate) fn notice_time(state: &State) -> Nanos {
     let timeout = state.header.promises.iter().find_map(|promise| promise.failure_timeout);
     let step_down = state.header.guarantee_time_bound(Guarantee::StepDown);
-    (step_down.max(timeout.map(|timeout| timeout + REACTION)))
+    step_down
+        .max(timeout.map(|timeout| timeout + REACTION))
         .or(state.max_recovery_time())
         .unwrap_or(DEFAULT_NOTICE)
 }

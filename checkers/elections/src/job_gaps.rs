@@ -50,7 +50,10 @@ pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) 
             None => format!("no {unit} ran from {:#} until the end of the run", last.time),
         } + ", although workers reached a majority of the servers";
         next.is_none_or(|next| next.time > found.to)
-            && (log.rhythm.usual_gap()).is_some_and(|usual| usual * 3 < found.to - found.from)
+            && log
+                .rhythm
+                .usual_gap()
+                .is_some_and(|usual| usual * 3 < found.to - found.from)
             && log.rhythm.meets_fault(last.time, &state.fault_log)
     });
     let summary = format!(
@@ -130,7 +133,9 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         if deadline > to || first_after(from).is_some_and(|start| start <= deadline) {
             continue;
         }
-        let too_rare = (log.rhythm.is_too_rare_for(bound))
+        let too_rare = log
+            .rhythm
+            .is_too_rare_for(bound)
             .then(|| format!("{unit}s start only every {usual}: increase -o recovery"));
         match too_rare.or_else(|| state.recovery_obstacle()) {
             Some(why) => doubt = Some(format!("no {unit} ran within {bound} after a fault, but {why}")),
@@ -176,8 +181,12 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         }
     };
     let seconds = |name: &str, time: Nanos| figure(name, time.as_secs_f64(), "s");
-    (verdict.measurements).extend(longest.map(|gap| seconds("longest time without a job", gap)));
-    (verdict.measurements).extend(longest.map(|gap| seconds(JOB_OUTAGE, log.rhythm.outage(gap))));
+    verdict
+        .measurements
+        .extend(longest.map(|gap| seconds("longest time without a job", gap)));
+    verdict
+        .measurements
+        .extend(longest.map(|gap| seconds(JOB_OUTAGE, log.rhythm.outage(gap))));
     for (fault, gap) in gaps {
         let name = format!("time without a job (fault {})", fault.id.unwrap_or_default());
         verdict.measurements.push(seconds(&name, gap.duration));

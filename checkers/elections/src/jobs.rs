@@ -173,7 +173,9 @@ fn doubt_about_keys(all: &Runs, state: &State) -> Option<String> {
                 .any(|fault| fault.is_active_in(from, to))
     };
     let mut repeated = all.iter().filter_map(|(key, runs)| {
-        let pairs = (runs.iter().enumerate())
+        let pairs = runs
+            .iter()
+            .enumerate()
             .filter_map(|(n, first)| Some((first, runs[n + 1..].iter().find(|next| next.host == first.host)?)));
         pairs
             .into_iter()
@@ -215,7 +217,11 @@ fn may_be_stretched(runs: &[JobRun], log: &JobLog, state: &State) -> bool {
         let from = pair[0].started.at;
         let to = pair[1].started.at;
         let end = pair[0].finished.map_or(to, |end| end.at.min(to));
-        let mut faults = (state.fault_log.faults().iter()).filter(|it| it.is_active_in(from.time, to.time));
+        let mut faults = state
+            .fault_log
+            .faults()
+            .iter()
+            .filter(|it| it.is_active_in(from.time, to.time));
         let mut changes = log.ticks.ticks.iter().filter(|it| it.opening.change.is_some());
         log.ticks.skipped_between(from, end) * 2 > state.header.failure_timeout()
             && !faults.any(|fault| excuses::touches(state, fault, &[pair[0].host, pair[1].host]))
@@ -229,7 +235,9 @@ fn verdict(checker: &str, summary: String, mut found: Vec<(&str, Anomaly)>) -> V
     if let [(_, first), rest @ ..] = &mut found[..] {
         let others = rest.iter().filter(|(_, other)| other.severity == first.severity);
         let note = name_others(others.map(|(key, _)| *key), "job", "jobs");
-        (first.explanation).splice(..0, note.map(|others| format!("The same happened to {others}.")));
+        first
+            .explanation
+            .splice(..0, note.map(|others| format!("The same happened to {others}.")));
     }
     Verdict::new(checker, summary, found.into_iter().map(|(_, found)| found).collect())
 }
@@ -257,7 +265,10 @@ fn missed_ticks(log: &JobLog, state: &State) -> (Option<u64>, String) {
 
 fn once(log: &JobLog, state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(ONCE.name, Guarantee::ExactlyOnce, why);
-    let sources = (log.writes.values()).chain(state.shape.starting_write().is_none().then_some(&log.runs));
+    let sources = log
+        .writes
+        .values()
+        .chain(state.shape.starting_write().is_none().then_some(&log.runs));
     let of_rows = repeated_rows(log, state);
     let mut of_runs = Vec::new();
     // Only the strongest evidence of a repetition counts.
@@ -318,7 +329,9 @@ fn once(log: &JobLog, state: &State) -> Verdict {
         figure("jobs", jobs as f64, ""),
         figure("repeated jobs", repeated as f64, ""),
     ];
-    (verdict.measurements).extend(missed.map(|missed| figure("missed ticks", missed as f64, "")));
+    verdict
+        .measurements
+        .extend(missed.map(|missed| figure("missed ticks", missed as f64, "")));
     verdict
 }
 
@@ -341,7 +354,7 @@ fn overlap(key: &str, first: &JobRun, second: &JobRun, state: &State) -> Option<
     let evidence = [first.started.at, began, end.at, lasted.at];
     let ended = end.at.time.min(second.finished.map_or(Nanos::MAX, |end| end.at.time));
     let found = fact(Guarantee::ExclusiveWork, title, story, &evidence, &hosts).lasting(began.time, ended);
-    Some((found.of_kind(Kind::JobOverlap)).judge_parts(repetitions(&runs), state))
+    Some(found.of_kind(Kind::JobOverlap).judge_parts(repetitions(&runs), state))
 }
 
 fn alone(log: &JobLog, state: &State) -> Verdict {
@@ -355,7 +368,9 @@ fn alone(log: &JobLog, state: &State) -> Verdict {
         .filter_map(|(key, runs)| {
             let overlaps = runs.iter().enumerate().flat_map(|(n, first)| {
                 let is_during = move |second: &&JobRun| first.finished.is_some_and(|end| second.started.at < end.at);
-                (runs[n + 1..].iter().take_while(is_during))
+                runs[n + 1..]
+                    .iter()
+                    .take_while(is_during)
                     .filter_map(move |second| overlap(key, first, second, state))
             });
             Some((key.as_str(), overlaps.min_by_key(Anomaly::rank)?))

@@ -98,7 +98,9 @@ impl Fact {
     /// Judges a fact about `wrong` of `all` rows, which have no times. The error is a doubt: the rows are too many for
     /// their excuse, but no time proves this.
     pub fn judge_rows(self, wrong: u64, all: u64, state: &State) -> Result<Anomaly, String> {
-        let excuse = (self.open_reach(state)).map(|_| excuses::of_rows(state, &self, wrong, all));
+        let excuse = self
+            .open_reach(state)
+            .map(|_| excuses::of_rows(state, &self, wrong, all));
         Ok(self.conclude(excuse.transpose()?, state))
     }
 

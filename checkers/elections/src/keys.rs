@@ -157,8 +157,10 @@ impl Tally {
     fn add(&mut self, key: &str, mut verdict: Verdict) {
         self.judged += 1;
         self.total += verdict.total_anomalies;
-        (self.affected).extend(verdict.anomalies.first().map(|first| (first.severity, key.to_string())));
-        (self.anomalies).extend(verdict.anomalies.drain(..).map(|anomaly| (key.to_string(), anomaly)));
+        self.affected
+            .extend(verdict.anomalies.first().map(|first| (first.severity, key.to_string())));
+        self.anomalies
+            .extend(verdict.anomalies.drain(..).map(|anomaly| (key.to_string(), anomaly)));
         if self.anomalies.len() > 10 * Verdict::MAX_ANOMALIES {
             self.keep_most_important();
         }
@@ -207,7 +209,9 @@ impl Tally {
                 .iter()
                 .filter(|(severity, other)| *severity == first.severity && other != key);
             let note = name_others(others.map(|(_, other)| other.as_str()), "key", "keys");
-            (first.explanation).splice(..0, note.map(|others| format!("The same happened to {others}.")));
+            first
+                .explanation
+                .splice(..0, note.map(|others| format!("The same happened to {others}.")));
         }
         let titled = self.anomalies.into_iter().map(|(key, anomaly)| Anomaly {
             title: with_key(&key, &anomaly.title),

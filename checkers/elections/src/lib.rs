@@ -226,7 +226,7 @@ fn checkers_of(header: &Header) -> Vec<CheckerInfo> {
         false => Some(*usual),
     };
     let all = CHECKERS.iter().filter(fits_shape).filter_map(variant);
-    (all.chain(JOB_CHECKERS.iter().copied()))
+    all.chain(JOB_CHECKERS.iter().copied())
         .filter(|checker| (checker.applies)(header))
         .collect()
 }

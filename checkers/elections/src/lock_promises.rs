@@ -10,5 +10,11 @@ pub(crate) const GUARANTEES: [Guarantee; 5] = {
 pub(crate) const MARGIN: &str = "margin";
 
 pub(crate) fn is_promised(state: &State, guarantee: Guarantee) -> bool {
-    (state.header.plan.deploy.promises.get(&guarantee)).is_some_and(|holds| holds.0 != Holds::Never)
+    state
+        .header
+        .plan
+        .deploy
+        .promises
+        .get(&guarantee)
+        .is_some_and(|holds| holds.0 != Holds::Never)
 }

@@ -75,7 +75,10 @@ pub(crate) fn crowded_intervals(
 ) -> Vec<(Nanos, Nanos)> {
     let mut changes: Vec<(Nanos, isize)> = Vec::new();
     for &(reign, start, end) in reigns {
-        for (start, end) in (state.pauses).running_intervals(state.beliefs.reigns()[reign].host, start, end) {
+        for (start, end) in state
+            .pauses
+            .running_intervals(state.beliefs.reigns()[reign].host, start, end)
+        {
             changes.extend([(start.time.clamp(from, to), 1), (end.time.clamp(from, to), -1)]);
         }
     }

@@ -49,7 +49,7 @@ impl ReplicaAgreement {
             let title = format!("{other} and {server} have different revisions at index {index} of the log");
             let evidence = [before, at];
             let hosts = [other, server];
-            (self.findings).add(fact(
+            self.findings.add(fact(
                 Guarantee::ReplicaAgreement,
                 title,
                 story.into(),

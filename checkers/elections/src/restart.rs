@@ -57,7 +57,11 @@ impl Checker for Restart {
             && !state.step_downs.is_exit_a_step_down
             && (!state.shape.is_once() || state.fault_log.faults().iter().all(|fault| fault.id.is_none()))
         {
-            if (self.healing.as_ref()).is_some_and(|(hosts, until)| !hosts.contains(host) && event.time <= *until) {
+            if self
+                .healing
+                .as_ref()
+                .is_some_and(|(hosts, until)| !hosts.contains(host) && event.time <= *until)
+            {
                 self.after_healing.insert(event.position());
             }
             self.crashes
@@ -140,5 +144,7 @@ fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomal
     if last_log != first_log {
         story.push(format!("The last crash was different (#{}): {last_log}", last.index));
     }
-    (fact(Guarantee::Restart, title, story, &evidence, &[host]).of_kind(kind)).judge(state)
+    fact(Guarantee::Restart, title, story, &evidence, &[host])
+        .of_kind(kind)
+        .judge(state)
 }

@@ -111,7 +111,7 @@ impl Checker for Revisions {
             let story = [(old, before), (new, at)]
                 .map(|(revision, at)| format!("The status of {host} had the revision {revision} (#{}).", at.index));
             let title = format!("the revision of {host} decreased from {old} to {new}");
-            (self.findings).add(fact(
+            self.findings.add(fact(
                 Guarantee::Linearizable,
                 title,
                 story.into(),
@@ -131,7 +131,8 @@ impl Checker for Revisions {
         }
         let changes = count(self.changes.by_revision.len() as u64, "change", "changes");
         let wrong = count(self.findings.anomaly_count(), "wrong revision", "wrong revisions");
-        (self.findings).verdict(REVISIONS.name, state, format!("{wrong} among {changes}"))
+        self.findings
+            .verdict(REVISIONS.name, state, format!("{wrong} among {changes}"))
     }
 }
 

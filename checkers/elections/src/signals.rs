@@ -111,7 +111,7 @@ fn has_overlap(state: &State) -> bool {
             reigns[..new].iter().filter(still_leads).count() >= state.shape.holders()
         });
     }
-    (state.beliefs.reigns().windows(2)).any(|pair| {
+    state.beliefs.reigns().windows(2).any(|pair| {
         let elections = [pair[0].first_evidence, pair[1].first_evidence];
         pair[0].host != pair[1].host
             && pair[0].definitely_led_until() > elections[1]

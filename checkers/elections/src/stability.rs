@@ -128,7 +128,9 @@ impl Checker for Stability {
         for (names, changes) in RATES.iter().zip([&self.fault_free, &self.after_healing]) {
             for (name, list) in names.iter().zip([&changes.elections, &changes.new_epochs]) {
                 let rate = (changes.per_minute(list.len()) * 10.0).round() / 10.0;
-                (verdict.measurements).extend((changes.duration >= Nanos::secs(1)).then(|| figure(name, rate, "")));
+                verdict
+                    .measurements
+                    .extend((changes.duration >= Nanos::secs(1)).then(|| figure(name, rate, "")));
             }
         }
         verdict

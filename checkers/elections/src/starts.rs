@@ -35,7 +35,13 @@ impl Checker for Starts {
     }
 
     fn process_event(&mut self, event: &Event, state: &State) {
-        let is_replica = |name: Name| (state.header.hosts.iter()).any(|it| it.name == name && it.accepts_operations);
+        let is_replica = |name: Name| {
+            state
+                .header
+                .hosts
+                .iter()
+                .any(|it| it.name == name && it.accepts_operations)
+        };
         match &event.body {
             &Body::Started { host, .. } if is_replica(host) => _ = self.open.insert(host, event.position()),
             Body::StartCompleted { host, .. } => {

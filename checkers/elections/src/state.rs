@@ -322,7 +322,9 @@ impl State {
                 .measure(&self.header, self.beliefs.reigns(), &self.pauses, last)
         };
         let mut outages = self.last_position.map(measure).unwrap_or_default().1;
-        (outages.failovers).retain(|(failover, _)| !self.is_in_setup(failover.new_leader_from.time));
+        outages
+            .failovers
+            .retain(|(failover, _)| !self.is_in_setup(failover.new_leader_from.time));
         outages
     }
 
@@ -334,7 +336,8 @@ impl State {
     }
 
     pub fn final_agreement(&self) -> Agreement {
-        (self.final_answers).agreement_of_holders(self.observed_hosts(), self.shape.leading_hosts())
+        self.final_answers
+            .agreement_of_holders(self.observed_hosts(), self.shape.leading_hosts())
     }
 
     /// Returns `true` if the leadership is a lock that is taken and released all the time, and needs no final holder.
@@ -391,7 +394,9 @@ impl State {
 
     /// Returns `true` if `time` lies in the final phase, or less than `slack` before it.
     pub fn is_at_end(&self, time: Nanos, slack: Nanos) -> bool {
-        (self.phases.get(&RunPhase::Final)).is_some_and(|end| time + slack >= end.time)
+        self.phases
+            .get(&RunPhase::Final)
+            .is_some_and(|end| time + slack >= end.time)
     }
 
     /// Returns `true` during the faults phase.

@@ -76,13 +76,20 @@ enum Reason {
 }
 
 fn bound(state: &State) -> Nanos {
-    (state.header.guarantee_time_bound(Guarantee::StepDown)).unwrap_or(Nanos::MAX)
+    state
+        .header
+        .guarantee_time_bound(Guarantee::StepDown)
+        .unwrap_or(Nanos::MAX)
 }
 
 /// Returns the reigns that held all permits at the start of `reign`. If there were more, those that lasted longest.
 fn earlier_holders(reign: usize, state: &State) -> Vec<&ReignInterval> {
     let reigns = state.beliefs.reigns();
-    let is_open = |old: &&ReignInterval| (old.end.as_ref()).is_none_or(|(end, _)| *end > reigns[reign].first_evidence);
+    let is_open = |old: &&ReignInterval| {
+        old.end
+            .as_ref()
+            .is_none_or(|(end, _)| *end > reigns[reign].first_evidence)
+    };
     let mut holders: Vec<_> = reigns[..reign].iter().filter(is_open).collect();
     holders.sort_by_key(|old| std::cmp::Reverse(old.definitely_led_until()));
     holders.truncate(state.shape.holders());
@@ -114,8 +121,11 @@ impl Stretch {
     /// Returns the last time at which the leader certainly led and certainly had its reason.
     fn end(&self, state: &State) -> Nanos {
         match self.reason {
-            Reason::Rival(rival) => (self.until).min(state.beliefs.reigns()[rival].definitely_led_until().time),
-            Reason::Surplus => (earlier_holders(self.reign, state).iter())
+            Reason::Rival(rival) => self
+                .until
+                .min(state.beliefs.reigns()[rival].definitely_led_until().time),
+            Reason::Surplus => earlier_holders(self.reign, state)
+                .iter()
                 .fold(self.until, |end, old| end.min(old.definitely_led_until().time)),
             _ => self.until,
         }
@@ -245,7 +255,11 @@ impl StepDown {
     fn reasons(&self, old: &ReignInterval, state: &State) -> Vec<Reason> {
         let mut reasons = Vec::new();
         if state.header.promises.iter().any(|promise| promise.from_lost_contact) {
-            reasons.extend((self.contact.lost_since(old.host, &state.header.hosts)).map(Reason::LostContact));
+            reasons.extend(
+                self.contact
+                    .lost_since(old.host, &state.header.hosts)
+                    .map(Reason::LostContact),
+            );
         }
         if state.shape.holders() > 1 {
             let others = state
@@ -285,7 +299,9 @@ impl StepDown {
                 Reason::Rival(rival) => {
                     fault.kind == FaultKind::Pause && fault.action.hosts().contains(&reigns[rival].host)
                 }
-                Reason::Surplus => (earlier_holders(reign, state).iter()).any(|old| delays(fault, old.host, state)),
+                Reason::Surplus => earlier_holders(reign, state)
+                    .iter()
+                    .any(|old| delays(fault, old.host, state)),
                 _ => false,
             };
             is_disturbed(state, since, at.time, |fault| {
@@ -424,7 +440,9 @@ impl Checker for StepDown {
                 found.into_iter().map(|(_, found)| found).collect(),
             ),
         };
-        (verdict.measurements).push(figure("longest step-down", longest.as_secs_f64(), "s"));
+        verdict
+            .measurements
+            .push(figure("longest step-down", longest.as_secs_f64(), "s"));
         verdict
     }
 }

@@ -29,7 +29,9 @@ impl StepDownEvidence {
     pub fn new(header: &Header) -> StepDownEvidence {
         let deploy = &header.plan.deploy;
         StepDownEvidence {
-            is_missing: (deploy.judged_signal()).is_some_and(|signal| signal.elected.is_some() || signal.is_sampled()),
+            is_missing: deploy
+                .judged_signal()
+                .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled()),
             contradiction: None,
             are_candidates_observed: deploy.candidate.observe.is_some(),
             ..StepDownEvidence::default()

@@ -192,7 +192,9 @@ impl Kind {
     /// Returns the default kind of a fact that breaks `guarantee`.
     pub fn of(guarantee: Guarantee) -> Kind {
         let mut kinds = TABLE.iter().map(|(kind, ..)| *kind);
-        (kinds.find(|kind| kind.can_break(guarantee))).expect("each guarantee has a row")
+        kinds
+            .find(|kind| kind.can_break(guarantee))
+            .expect("each guarantee has a row")
     }
 }
 

@@ -75,7 +75,10 @@ struct Removal {
 }
 
 fn bound(state: &State) -> Nanos {
-    (state.max_recovery_time().max(state.failover_bound())).unwrap_or(DEFAULT_BOUND)
+    state
+        .max_recovery_time()
+        .max(state.failover_bound())
+        .unwrap_or(DEFAULT_BOUND)
 }
 
 /// Returns the hosts that form majorities.
@@ -86,7 +89,11 @@ fn voters(state: &State) -> Vec<Name> {
 }
 
 fn is_candidate(name: Name, state: &State) -> bool {
-    (state.header.hosts.iter()).any(|host| host.name == name && host.role == HostRole::Candidate)
+    state
+        .header
+        .hosts
+        .iter()
+        .any(|host| host.name == name && host.role == HostRole::Candidate)
 }
 
 impl Removal {
@@ -269,7 +276,10 @@ impl Takeovers {
         // Replicas that elect through built-in servers do not need the links between them.
         let is_between_replicas = |link: &Link| [link.src, link.dst].iter().all(|it| is_candidate(*it, state));
         let is_unused = state.header.plan.deploy.server_system.is_some()
-            && (step.action.cut_links()).is_some_and(|links| links.to_vec().iter().all(is_between_replicas));
+            && step
+                .action
+                .cut_links()
+                .is_some_and(|links| links.to_vec().iter().all(is_between_replicas));
         let Some(holders) = self
             .holders
             .as_ref()

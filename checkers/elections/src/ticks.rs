@@ -79,7 +79,10 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     if !state.phases.contains_key(&RunPhase::Faults) {
         return unknown("the run ended before its faults");
     }
-    let mut past: Vec<_> = (log.ticks.ticks.iter())
+    let mut past: Vec<_> = log
+        .ticks
+        .ticks
+        .iter()
         .filter_map(|it| Some((it, [it.due?, it.closed?])))
         .collect();
     // A replica whose clock was ahead may have run such a job early.

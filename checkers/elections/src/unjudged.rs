@@ -6,7 +6,12 @@ use splitbrain_core::{Guarantee, Header, Holds};
 /// # Errors
 /// The message names the promise, and what its checker needs.
 pub fn check_promises(header: &Header) -> Result<(), String> {
-    let promised = (header.plan.deploy.promises.iter()).filter(|(_, holds)| holds.0 != Holds::Never);
+    let promised = header
+        .plan
+        .deploy
+        .promises
+        .iter()
+        .filter(|(_, holds)| holds.0 != Holds::Never);
     for (&guarantee, holds) in promised {
         let has_excuses = guarantee == guarantee.family() || guarantee == Guarantee::Invariants;
         if !has_excuses && holds.0 != Holds::Always {
@@ -15,7 +20,9 @@ pub fn check_promises(header: &Header) -> Result<(), String> {
                 guarantee.name()
             ));
         }
-        let has_checker = (crate::checkers_of(header).iter()).any(|checker| checker.name == guarantee.name());
+        let has_checker = crate::checkers_of(header)
+            .iter()
+            .any(|checker| checker.name == guarantee.name());
         if !has_checker || !has_evidence(guarantee, header) {
             return Err(format!(
                 "no checker of this run can judge the promise {}, which needs {}: add this, or remove the promise \

@@ -63,7 +63,9 @@ struct Turn {
 
 /// Returns the first line of `shift` whose work happened at or after `time`.
 fn next_line<'a>(shift: &Shift<'a>, time: Nanos) -> Option<&'a Line> {
-    (shift.lines).get(shift.lines.partition_point(|line| line.earliest < time))
+    shift
+        .lines
+        .get(shift.lines.partition_point(|line| line.earliest < time))
 }
 
 /// Returns alternating turns whose work happened at or after `time`. The first side begins.
@@ -252,8 +254,7 @@ impl Checker for Work {
     fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let (written, logged): (Vec<_>, Vec<_>) =
-            (state.shifts().into_iter()).partition(|shift| shift.lines[0].is_write);
+        let (written, logged): (Vec<_>, Vec<_>) = state.shifts().into_iter().partition(|shift| shift.lines[0].is_write);
         let has_lines = state
             .header
             .plan
@@ -315,8 +316,12 @@ impl Checker for Work {
             n => format!("{} of double work, up to {longest}", count(n, "period", "periods")),
         };
         let mut verdict = Verdict::new(CHECKER.name, summary, anomalies);
-        (verdict.measurements).push(figure("longest double work", longest.as_secs_f64(), "s"));
-        (verdict.measurements).extend((lasting > 0.0).then(|| figure("double work until the end", lasting, "")));
+        verdict
+            .measurements
+            .push(figure("longest double work", longest.as_secs_f64(), "s"));
+        verdict
+            .measurements
+            .extend((lasting > 0.0).then(|| figure("double work until the end", lasting, "")));
         verdict
     }
 

@@ -119,7 +119,10 @@ impl WriteFaults {
 }
 
 fn with_rivals(catch: &Catch) -> impl Iterator<Item = (&SeenWrite, &SeenWrite)> {
-    (catch.writes.iter()).filter_map(|own| Some((own, catch.rival_of(&own.write)?)))
+    catch
+        .writes
+        .iter()
+        .filter_map(|own| Some((own, catch.rival_of(&own.write)?)))
 }
 
 fn accepted_late(own: &SeenWrite, rival: &SeenWrite, [held, released]: [Position; 2], state: &State) -> Anomaly {
@@ -127,8 +130,11 @@ fn accepted_late(own: &SeenWrite, rival: &SeenWrite, [held, released]: [Position
     let successor = rival.host;
     let kind = &own.write.kind;
     // A server cannot compare a token with one that only another server has got.
-    let tokens =
-        (own.write.token.zip(rival.write.token)).filter(|(old, new)| old < new && own.write.to == rival.write.to);
+    let tokens = own
+        .write
+        .token
+        .zip(rival.write.token)
+        .filter(|(old, new)| old < new && own.write.to == rival.write.to);
     let order = match tokens {
         Some((old, new)) => format!("with the token {} after the token {} of {successor}", old.0, new.0),
         None => format!("after a write of {successor}"),
@@ -146,7 +152,9 @@ fn accepted_late(own: &SeenWrite, rival: &SeenWrite, [held, released]: [Position
     let title = format!("the resource accepted a late {kind} of {host} {order}");
     let evidence = [held, rival.at, released, own.at];
     let found = fact(Guarantee::OrderedEffects, title, story, &evidence, &[host, successor]);
-    (found.of_kind(tokens.map_or(Kind::HeldWrite, |_| Kind::HeldToken))).judge(state)
+    found
+        .of_kind(tokens.map_or(Kind::HeldWrite, |_| Kind::HeldToken))
+        .judge(state)
 }
 
 fn accepted_again(lost: &SeenWrite, retry: &SeenWrite) -> Fact {
@@ -188,11 +196,14 @@ impl Checker for WriteFaults {
                 self.since_refusal.insert((*host, write.pattern), 0);
             }
             Body::Wrote(host, write) if write.is_accepted() => {
-                (self.since_refusal.entry((*host, write.pattern))).and_modify(|n| *n = n.saturating_add(write.count()));
+                self.since_refusal
+                    .entry((*host, write.pattern))
+                    .and_modify(|n| *n = n.saturating_add(write.count()));
             }
             Body::WriteHeld(host, held) => {
                 let accepted = self.since_refusal.get(&(*host, held.pattern));
-                (self.usually_refused).extend(accepted.filter(|n| **n < STEADY_WRITES).and(held.fault));
+                self.usually_refused
+                    .extend(accepted.filter(|n| **n < STEADY_WRITES).and(held.fault));
             }
             Body::Unread(_, traffic) => self.has_lost_traffic |= traffic.lost,
             _ => {}

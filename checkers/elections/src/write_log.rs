@@ -302,7 +302,8 @@ impl WriteLog {
                 describe(it)
             )
         };
-        (patterns.find_map(|(position, pattern)| self.problem_of(position, pattern)))
+        patterns
+            .find_map(|(position, pattern)| self.problem_of(position, pattern))
             .or_else(|| self.lost.as_ref().map(loss))
             .or_else(|| self.unread_writer().as_ref().map(loss))
             .or_else(|| self.rare_writes(header, faults))

@@ -68,7 +68,10 @@ impl<C: UserContainers> HostBackend for ContainerHosts<C> {
 
     fn launch(&self, launch: &LaunchRequest) -> Result<LaunchResult, String> {
         match stands_for_container(launch) {
-            true => (self.0.launch_container(launch)).map_err(|e| format!("failed to start {}: {e:#}", launch.host)),
+            true => self
+                .0
+                .launch_container(launch)
+                .map_err(|e| format!("failed to start {}: {e:#}", launch.host)),
             false => self.0.launch_beside(launch),
         }
     }

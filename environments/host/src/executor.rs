@@ -110,7 +110,9 @@ impl Executor {
     /// Sets all addresses of the other hosts, for the connection faults and rejections of `host`. The first address
     /// of a host is its main one.
     pub fn set_peer_addresses(&mut self, host: Name, peers: &BTreeMap<Name, Vec<IpAddr>>) -> Result<(), String> {
-        let owners = (peers.iter()).flat_map(|(name, all)| all.iter().skip(1).map(|ip| (*ip, *name)));
+        let owners = peers
+            .iter()
+            .flat_map(|(name, all)| all.iter().skip(1).map(|ip| (*ip, *name)));
         self.impaired(host).0.set_further_addresses(owners.collect())
     }
 

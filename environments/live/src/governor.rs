@@ -209,7 +209,9 @@ impl Governor {
     /// Returns the answers of all pacers. Fails if one has met an obstacle.
     fn ask(&self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
         let reports = self.backend.pace(order)?;
-        let obstacle = (reports.iter()).find_map(|(host, it)| Some(format!("{host}: {}", it.obstacle.as_ref()?)));
+        let obstacle = reports
+            .iter()
+            .find_map(|(host, it)| Some(format!("{host}: {}", it.obstacle.as_ref()?)));
         obstacle.map_or(Ok(reports), Err)
     }
 

@@ -305,7 +305,10 @@ impl World for LiveWorld {
     }
 
     fn start_action_against(&mut self, id: u64, action: &Action, targets: &[Name]) {
-        let sent = (self.orders.as_ref()).map(|orders| orders.send((id, action.clone(), targets.to_vec())));
+        let sent = self
+            .orders
+            .as_ref()
+            .map(|orders| orders.send((id, action.clone(), targets.to_vec())));
         if !matches!(sent, Some(Ok(()))) {
             let result = Err("the thread that carries out actions has ended".into());
             self.shared.report_event(WorldEvent::ActionCompleted { id, result });
@@ -334,7 +337,10 @@ impl World for LiveWorld {
     }
 
     fn take_scheduling_delay(&mut self) -> Option<Nanos> {
-        let at_speed = (self.pace.as_ref()).map(|(_, dial)| std::mem::take(&mut lock(dial).delay));
+        let at_speed = self
+            .pace
+            .as_ref()
+            .map(|(_, dial)| std::mem::take(&mut lock(dial).delay));
         Some(self.delay_meter.take_longest_delay()).max(at_speed)
     }
 
@@ -358,7 +364,9 @@ impl World for LiveWorld {
         let Some(mut governor) = self.governor.as_ref().and_then(|it| it.try_lock().ok()) else {
             return Ok(false);
         };
-        (governor.skip(skip)).map_err(|why| self.shared.backend.logs().secrets_to_mask().mask(&why))
+        governor
+            .skip(skip)
+            .map_err(|why| self.shared.backend.logs().secrets_to_mask().mask(&why))
     }
 
     fn poll(&mut self, until: Nanos) -> Option<(Nanos, WorldEvent)> {

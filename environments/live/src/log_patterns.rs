@@ -90,6 +90,10 @@ mod tests {
         let items: Vec<_> = std::iter::from_fn(|| mailbox.take_oldest_event(Instant::now())).collect();
         let expected = "x".repeat(MAX_CHARACTERS);
         assert_eq!(items.len(), MAX_MATCHES as usize);
-        assert!((items.iter()).all(|item| matches!(&item.event, WorldEvent::Logged { line, .. } if *line == expected)));
+        assert!(
+            items
+                .iter()
+                .all(|item| matches!(&item.event, WorldEvent::Logged { line, .. } if *line == expected))
+        );
     }
 }

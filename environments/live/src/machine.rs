@@ -229,7 +229,10 @@ impl Machine {
             }
             Reconfiguration::Upgrade => {
                 let upgraded = self.upgraded.iter().filter(|process| process.host == name);
-                (host.processes.iter_mut().zip(upgraded)).for_each(|(old, new)| old.argv.clone_from(&new.argv));
+                host.processes
+                    .iter_mut()
+                    .zip(upgraded)
+                    .for_each(|(old, new)| old.argv.clone_from(&new.argv));
                 "the next start uses the new program"
             }
             step => unreachable!("the runner executes the step {step:?}"),

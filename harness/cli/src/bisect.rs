@@ -44,7 +44,10 @@ fn row(tested: &TestedVersion) -> Vec<String> {
         result.to_string(),
         format!("{} of {}", tested.rate.hits, tested.rate.runs),
         tested.inconclusive.to_string(),
-        (tested.run.as_ref()).map_or(String::new(), |run| run.display().to_string()),
+        tested
+            .run
+            .as_ref()
+            .map_or(String::new(), |run| run.display().to_string()),
     ]
 }
 

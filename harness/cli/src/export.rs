@@ -135,7 +135,11 @@ fn all_files(programs: &Files) -> Vec<(PathBuf, Vec<u8>)> {
         .iter()
         .map(|(path, content)| file(path.to_string(), content))
         .collect();
-    files.extend((NAMED_PLANS.iter()).map(|plan| file(format!("plans/{}.toml", plan.name), plan.text.as_bytes())));
+    files.extend(
+        NAMED_PLANS
+            .iter()
+            .map(|plan| file(format!("plans/{}.toml", plan.name), plan.text.as_bytes())),
+    );
     for (path, content) in programs.iter() {
         files.push(file(format!("programs/{path}"), content));
         files.extend(path.starts_with("clients/").then(|| file(path.to_string(), content)));

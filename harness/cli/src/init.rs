@@ -236,7 +236,10 @@ fn how_to_pick(args: &InitArgs, question: &Question, answer: &Answer) -> String 
 fn report(args: &InitArgs, question: &Question, answer: &Answer, more: &str) -> Result<(), Failure> {
     let file = args.output.display().to_string();
     let plan = shell_quote(&file);
-    let bug = (answer.bug.as_ref()).map(|(what, arguments)| (what, format!("splitbrain run {plan} {arguments}")));
+    let bug = answer
+        .bug
+        .as_ref()
+        .map(|(what, arguments)| (what, format!("splitbrain run {plan} {arguments}")));
     secrets::warning(&file, &answer.plan).inspect(|warning| say(warning));
     if args.json {
         return print_json(&serde_json::json!({

@@ -69,7 +69,9 @@ fn select<'a>(corpus: &'a Corpus, trial: &TrialArgs) -> Result<Vec<&'a Entry>, F
         return trial.names.iter().map(|name| find(corpus, name)).collect();
     }
     let empty = || Failure::usage_error("the group has no entries: name an entry, or another group with --only");
-    (Some(members(corpus, Some(trial.only))).filter(|all| !all.is_empty())).ok_or_else(empty)
+    Some(members(corpus, Some(trial.only)))
+        .filter(|all| !all.is_empty())
+        .ok_or_else(empty)
 }
 
 /// An entry as `--json` prints it.

@@ -155,7 +155,8 @@ fn as_json(kind: ListTopic, args: &ListArgs) -> Result<Value, Failure> {
             let object = |row: [String; 4]| keys.into_iter().zip(row).collect::<Value>();
             named_plans()?.into_iter().map(object).collect()
         }
-        ListTopic::Scenarios => (Scenarios::read(&args.scenarios.folders)?.list())
+        ListTopic::Scenarios => Scenarios::read(&args.scenarios.folders)?
+            .list()
             .map(|(name, incident)| json!({"name": name, "what": incident}))
             .collect(),
         ListTopic::Runs => selected_runs(args)?.iter().map(|run| json!(**run)).collect(),

@@ -42,7 +42,11 @@ pub fn run(args: &RunArgs, scenario: &ScenarioArgs, single: &SingleRunArgs) -> R
         bypass: args.sabotage,
     };
     let experiment = harness.prepare(&plan, options)?;
-    (experiment.plan().attached_targets().iter()).for_each(|line| splitbrain_host::stderr_note!("target {line}"));
+    experiment
+        .plan()
+        .attached_targets()
+        .iter()
+        .for_each(|line| splitbrain_host::stderr_note!("target {line}"));
     if single.dry_run {
         CiFiles::check(&single.ci)?;
         experiment.check_start()?;
@@ -140,7 +144,8 @@ fn watch_interrupts(harness: &Harness, folder: RunFolder) -> Result<(), Failure>
 /// Prints the verdicts and the errors of a run, and returns the exit code.
 fn print_result(args: &RunArgs, terminal: TerminalOptions, ci: &CiFiles, run: &mut Run) -> Result<u8, Failure> {
     let summarized = ci.append_summary(|| run.markdown_report());
-    (run.file_errors).extend(summarized.err().map(|failure| failure.message().to_string()));
+    run.file_errors
+        .extend(summarized.err().map(|failure| failure.message().to_string()));
     if args.json {
         print_json(&run.outcome_with_clients())?;
     } else {

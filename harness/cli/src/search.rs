@@ -79,7 +79,10 @@ fn search_options(flags: &RunArgs, args: &SearchArgs) -> SearchOptions {
     SearchOptions {
         runs: args.runs,
         time: args.time,
-        first: (args.first.clone()).map(|checker| checker.map_or(SearchGoal::Failure, SearchGoal::Checker)),
+        first: args
+            .first
+            .clone()
+            .map(|checker| checker.map_or(SearchGoal::Failure, SearchGoal::Checker)),
         jobs: args.jobs,
         strategy: match args.strategy {
             StrategyChoice::Guided => SearchStrategy::Guided,

@@ -131,7 +131,12 @@ fn format_outcome(outcome: &SweepOutcome, args: &SweepArgs) -> String {
         text.extend(run.iter().map(|run| format!("  run: {}\n", run.display())));
     }
     text += "\n";
-    text.extend((outcome.recording.iter()).map(|run| format!("recording: {}\n", run.join("report.html").display())));
+    text.extend(
+        outcome
+            .recording
+            .iter()
+            .map(|run| format!("recording: {}\n", run.join("report.html").display())),
+    );
     text + &conclusion(outcome, args.list)
 }
 

@@ -121,7 +121,8 @@ impl Cluster {
 
     /// Creates a workload with the name `app` in the namespace of the shipped rights, and waits for its pods.
     fn deploy(&self, kind: &str, manifest: &str) {
-        (self.kubectl(&format!("apply --filename={ENVIRONMENTS}/kubernetes/attach-rbac.yaml"))).unwrap();
+        self.kubectl(&format!("apply --filename={ENVIRONMENTS}/kubernetes/attach-rbac.yaml"))
+            .unwrap();
         std::fs::write(self.path("workload.yaml"), manifest.replace("IMAGE", IMAGE)).unwrap();
         self.kubectl_in_target(&format!("apply --filename={}", self.path("workload.yaml")));
         self.kubectl_in_target(&format!("rollout status {kind}/app --timeout=180s"));

@@ -208,7 +208,8 @@ impl LeaderHits {
         let healed = |hit: &Hit| self.periods.of(hit.fault).ended.filter(|healed| *healed < lost);
         let was_just_healed = |hit: &Hit| healed(hit).is_some_and(|healed| lost.time <= healed.time + timeout);
         let is_recent = |hit: &Hit| lost.time <= hit.confirmed.time + timeout * 3;
-        (hits.clone().find(|hit| hit.disables && healed(hit).is_none()))
+        hits.clone()
+            .find(|hit| hit.disables && healed(hit).is_none())
             .or_else(|| hits.clone().rfind(|hit| hit.disables && was_just_healed(hit)))
             .or_else(|| hits.clone().rfind(|hit| healed(hit).is_none() && is_recent(hit)))
     }

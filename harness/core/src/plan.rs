@@ -146,7 +146,7 @@ impl Plan {
     pub fn clients_use_set(&self) -> bool {
         match &self.deploy.client {
             Some(client) => client.write.is_some() || !client.url.to_ascii_lowercase().starts_with("http"),
-            None => self.deploy.has_clients() && (self.deploy.workload.iter()).any(|both| !both.write.is_empty()),
+            None => self.deploy.has_clients() && self.deploy.workload.iter().any(|both| !both.write.is_empty()),
         }
     }
 
@@ -181,7 +181,13 @@ impl Plan {
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
         let scripted = self.script.iter().map(|fault| fault.fault.family());
         let upgrade = self.upgrade_to.as_ref().map(|_| FaultKind::Kill);
-        (self.faults.kinds.iter().copied().chain(scripted).chain(upgrade)).collect()
+        self.faults
+            .kinds
+            .iter()
+            .copied()
+            .chain(scripted)
+            .chain(upgrade)
+            .collect()
     }
 
     /// Returns the scripted faults. If the plan sets `upgrade-to` but the script contains no upgrade, one upgrade is

@@ -33,7 +33,10 @@ impl TryFrom<String> for Condition {
     fn try_from(text: String) -> Result<Condition, String> {
         match text.strip_prefix("log:") {
             Some(regex) => Ok(Condition::Log(regex.to_string())),
-            None => (text.parse().map(Condition::Event)).map_err(|error| format!("{error}, log:REGEX")),
+            None => text
+                .parse()
+                .map(Condition::Event)
+                .map_err(|error| format!("{error}, log:REGEX")),
         }
     }
 }

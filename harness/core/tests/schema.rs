@@ -83,7 +83,11 @@ fn the_schema_has_each_type_that_a_schema_refers_to() {
     let own = "\"#";
     let plan = schema.to_string();
     let others = ["result", "history"].map(|name| read(&format!("harness/docs/schemas/{name}.v1.json")));
-    for rest in (plan.split(own).skip(1)).chain(others.iter().flat_map(|text| text.split("plan.v1.json#").skip(1))) {
+    for rest in plan
+        .split(own)
+        .skip(1)
+        .chain(others.iter().flat_map(|text| text.split("plan.v1.json#").skip(1)))
+    {
         let pointer = rest.split('"').next().unwrap();
         assert!(schema.pointer(pointer).is_some(), "{pointer}");
     }

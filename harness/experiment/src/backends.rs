@@ -49,7 +49,8 @@ impl Backend {
     /// Returns how this environment injects faults of `kind`.
     pub fn injection_support(&self, kind: FaultKind) -> InjectionSupport {
         let in_compose = splitbrain_nemesis::host_support(kind).compose;
-        (in_compose.filter(|_| self.environment == Environment::Compose))
+        in_compose
+            .filter(|_| self.environment == Environment::Compose)
             .unwrap_or_else(|| splitbrain_nemesis::injection_support(kind, self.platform))
     }
 }

@@ -48,7 +48,12 @@ pub fn complete(mut plan: Plan) -> Result<Plan, Error> {
         versions::select(&mut plan, &system, version).map_err(Error::usage_error)?;
     }
     plan.script.iter_mut().for_each(|fault| fault.injected = None);
-    if (plan.deploy.promises.get(&Guarantee::Standbys)).is_some_and(|holds| holds.0 != Holds::Never) {
+    if plan
+        .deploy
+        .promises
+        .get(&Guarantee::Standbys)
+        .is_some_and(|holds| holds.0 != Holds::Never)
+    {
         plan.check_standbys.get_or_insert(true);
     }
     if plan.name.is_empty() || is_named_after_system {
@@ -56,7 +61,8 @@ pub fn complete(mut plan: Plan) -> Result<Plan, Error> {
     }
     validate_plan(&plan).map_err(Error::usage_error)?;
     splitbrain_systems::custom::complete_clients(&mut plan);
-    (plan.unmask(|name| std::env::var(name).ok())).map_err(Error::usage_error)?;
+    plan.unmask(|name| std::env::var(name).ok())
+        .map_err(Error::usage_error)?;
     // A stored plan is read from another folder.
     let absolute = |file: String| std::path::absolute(expand_home(&file)).map_or(file, |it| it.display().to_string());
     plan.ssh.inventory = plan.ssh.inventory.take().map(absolute);

@@ -98,7 +98,10 @@ impl<'a> Narrator<'a> {
         let has_leaders = shape.has_leaders();
         let follows_writes = shape.follows_writes();
         let begins_reign = |event: &Event| {
-            let mut lanes = (timeline.host_timelines.iter()).filter(|lane| Some(lane.host.name) == event.worker());
+            let mut lanes = timeline
+                .host_timelines
+                .iter()
+                .filter(|lane| Some(lane.host.name) == event.worker());
             lanes.any(|lane| lane.reigns.iter().any(|reign| reign.from == event.time))
         };
         let is_notable = |event: &&Event| match event.body {
@@ -137,7 +140,10 @@ impl<'a> Narrator<'a> {
         let faults = self.faults(subject, &votes);
         let earliest = subject.from - lookback(&self.run.header.promises).max((subject.to - subject.from) * 2);
         // The start of a fault is in the window, unless it lies much earlier than the anomaly.
-        let times = (faults.iter().filter_map(|fault| fault.active_since)).chain(votes.iter().map(|vote| vote.time));
+        let times = faults
+            .iter()
+            .filter_map(|fault| fault.active_since)
+            .chain(votes.iter().map(|vote| vote.time));
         let from = times.filter(|time| *time >= earliest).fold(subject.from, Nanos::min);
         steps.extend(votes);
         for (n, fault) in faults.iter().enumerate() {
@@ -154,11 +160,17 @@ impl<'a> Narrator<'a> {
         let steps = select(steps);
         let is_told = |fault: &&FaultSpan| steps.iter().any(|step| self.fault_of(step) == Some(fault.fault_number));
         let faults: Vec<_> = faults.into_iter().filter(is_told).collect();
-        let hosts = (anomaly.hosts.iter().copied())
+        let hosts = anomaly
+            .hosts
+            .iter()
+            .copied()
             .chain(steps.iter().filter_map(|step| step.host))
             .chain(faults.iter().flat_map(|fault| fault.targets.iter().copied()));
         let mut seen = BTreeSet::new();
-        let close = (steps.iter().map(|step| step.time)).filter(|time| *time <= subject.to + NEAR);
+        let close = steps
+            .iter()
+            .map(|step| step.time)
+            .filter(|time| *time <= subject.to + NEAR);
         Account {
             hosts: hosts.filter(|host| seen.insert(*host)).collect(),
             window: padded(from, close.fold(subject.to, Nanos::max), self.timeline.end),

@@ -35,10 +35,10 @@ impl FailoverTable {
                 group.with_majority,
             ];
             let first = [group.fault.to_string(), format_count(group.times.count as u64)];
-            (first
+            first
                 .into_iter()
-                .chain(durations.map(format_duration).into_iter().take(times.len())))
-            .collect()
+                .chain(durations.map(format_duration).into_iter().take(times.len()))
+                .collect()
         };
         FailoverTable {
             times,

@@ -151,7 +151,9 @@ pub fn group_anomalies<'a>(promises: &[Promise], verdicts: &'a [Verdict]) -> Vec
         }
     }
     findings.sort_by_key(|finding| finding.first.anomaly_number);
-    let numbered = (findings.iter_mut()).flat_map(|f| std::iter::once(&mut f.first).chain(&mut f.folded));
+    let numbered = findings
+        .iter_mut()
+        .flat_map(|f| std::iter::once(&mut f.first).chain(&mut f.folded));
     numbered.zip(1..).for_each(|(n, number)| n.anomaly_number = number);
     findings
 }
@@ -169,12 +171,16 @@ fn ranked_anomalies(verdicts: &[Verdict]) -> Vec<NumberedAnomaly<'_>> {
     let mut all: Vec<_> = verdicts
         .iter()
         .flat_map(|verdict| {
-            (verdict.anomalies.iter().enumerate()).map(|(index, anomaly)| NumberedAnomaly {
-                anomaly_number: 0,
-                checker: &verdict.checker,
-                index,
-                anomaly,
-            })
+            verdict
+                .anomalies
+                .iter()
+                .enumerate()
+                .map(|(index, anomaly)| NumberedAnomaly {
+                    anomaly_number: 0,
+                    checker: &verdict.checker,
+                    index,
+                    anomaly,
+                })
         })
         .collect();
     all.sort_by_key(|n| (importance(n.anomaly), n.anomaly.is_brief_overlap(), n.anomaly.from));
@@ -238,7 +244,9 @@ fn direct_effects(guarantee: Guarantee) -> &'static [Guarantee] {
 /// Returns the guarantees whose breach can break `effect`, directly or through other guarantees.
 fn causes(effect: Guarantee) -> &'static [Guarantee] {
     fn leads_to(cause: Guarantee, effect: Guarantee) -> bool {
-        (direct_effects(cause).iter()).any(|next| *next == effect || leads_to(*next, effect))
+        direct_effects(cause)
+            .iter()
+            .any(|next| *next == effect || leads_to(*next, effect))
     }
     static CAUSES: LazyLock<BTreeMap<Guarantee, Vec<Guarantee>>> = LazyLock::new(|| {
         let of = |effect| {

@@ -35,7 +35,9 @@ pub(crate) fn gaps(run: &Run) -> Vec<[String; 2]> {
     }
     let log = FaultLog::from_events(run.events);
     let end = run.events.last().map_or(Nanos::ZERO, |event| event.time);
-    let jobs = (Activity::of(run.header, run.events, &log).jobs).filter(|jobs| !jobs.starts.is_empty());
+    let jobs = Activity::of(run.header, run.events, &log)
+        .jobs
+        .filter(|jobs| !jobs.starts.is_empty());
     let mut gaps = jobs.map(|jobs| jobs.gaps_by_fault(&log, end)).unwrap_or_default();
     gaps.sort_by_key(|(_, gap)| Reverse(gap.duration));
     gaps.truncate(MAX_FAULTS);

@@ -98,7 +98,8 @@ impl Keys {
             });
         }
         let place = |lane: &KeyLane| notable.iter().position(|key| *key == lane.key).unwrap_or(usize::MAX);
-        (keys.lanes).sort_by_cached_key(|lane| (place(lane), !lane.reigns.is_empty(), Reverse(lane.reigns.len())));
+        keys.lanes
+            .sort_by_cached_key(|lane| (place(lane), !lane.reigns.is_empty(), Reverse(lane.reigns.len())));
         let others = keys.lanes.split_off(keys.lanes.len().min(MAX_LANES));
         keys.others = (
             others.len() as u64,

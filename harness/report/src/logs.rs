@@ -58,7 +58,10 @@ impl ImportantTimes {
             anomalies.extend(evidence.map(|event| event.time).chain([anomaly.from, anomaly.to]));
         }
         anomalies.sort_unstable();
-        let steps = (run.events.iter()).filter(|event| matches!(event.body, Body::Fault(_) | Body::Heal(_)));
+        let steps = run
+            .events
+            .iter()
+            .filter(|event| matches!(event.body, Body::Fault(_) | Body::Heal(_)));
         let faults = steps.map(|event| event.time).collect();
         ImportantTimes { anomalies, faults }
     }

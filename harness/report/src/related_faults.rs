@@ -15,7 +15,10 @@ use splitbrain_core::{Anomaly, Header};
 /// first. If no fault is recent enough, returns the last fault before the anomaly.
 pub fn related_faults<'a>(header: &Header, timeline: &'a Timeline, anomaly: &Anomaly) -> Vec<&'a FaultSpan> {
     let since = anomaly.from - lookback(&header.promises);
-    let spans = (timeline.faults.iter()).filter_map(|fault| Some((fault, fault.interval(timeline.end)?)));
+    let spans = timeline
+        .faults
+        .iter()
+        .filter_map(|fault| Some((fault, fault.interval(timeline.end)?)));
     let earlier = spans.filter(|(fault, _)| fault.requested_at <= anomaly.to);
     let mut related: Vec<_> = earlier.clone().filter(|(_, (_, end))| *end >= since).collect();
     if related.is_empty() {

@@ -126,7 +126,7 @@ pub fn unchecked_work(plan: &Plan) -> Option<String> {
         true => ": add writes or work to observe",
         false => "",
     };
-    (plan.sees_only_claims())
+    plan.sees_only_claims()
         .then(|| format!("The work was not observed, so only the claims of the replicas were checked{remedy}."))
 }
 

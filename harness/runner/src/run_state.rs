@@ -221,7 +221,8 @@ impl RunState {
     /// current phase.
     pub fn has_recovered(&self, now: Nanos, is_ignored: impl Fn(Name) -> bool) -> bool {
         let hosts = self.hosts_accepting_operations().filter(|host| !is_ignored(*host));
-        (self.holders).has_recovered(&self.phase_answers, hosts, self.view.phase_start, now)
+        self.holders
+            .has_recovered(&self.phase_answers, hosts, self.view.phase_start, now)
     }
 
     /// Returns `true` if no operation is pending and the storage has reported all acknowledged writes. The `stored`

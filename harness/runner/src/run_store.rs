@@ -169,7 +169,9 @@ pub fn replace(path: &Path, mode: u32, write: impl FnOnce(&mut File) -> std::io:
     let _ = fs::remove_file(&draft);
     let mut file = File::options().write(true).create_new(true).mode(mode).open(&draft)?;
     let written = write(&mut file).and_then(|()| file.sync_data());
-    (written.and_then(|()| fs::rename(&draft, path))).inspect_err(|_| drop(fs::remove_file(&draft)))
+    written
+        .and_then(|()| fs::rename(&draft, path))
+        .inspect_err(|_| drop(fs::remove_file(&draft)))
 }
 
 /// Writes a file that only its owner can read, like the folder of a run.

@@ -107,7 +107,9 @@ impl Planner {
     /// Selects the kinds of fault of a run, which include the `rare` ones. A run keeps its kinds, because one fault can
     /// cancel a promise for the whole run.
     fn select_kinds(&mut self, generator: &mut Generator, rare: &[FaultKind], has_costly_restarts: bool) {
-        (generator.kind_sets).retain(|kinds| rare.iter().all(|kind| kinds.contains(kind)));
+        generator
+            .kind_sets
+            .retain(|kinds| rare.iter().all(|kind| kinds.contains(kind)));
         let mut kinds = generator.kind_sets[self.runs % generator.kind_sets.len()].clone();
         self.runs += 1;
         // A point on its own rarely has an effect, so only its pattern uses it.

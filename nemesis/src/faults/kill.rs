@@ -45,7 +45,10 @@ impl Fault for Kill {
         let what = format!("{verb} {}", arguments.process_names());
         let process = arguments.hit_process(FaultKind::Kill);
         // The hosts stay observed, because systemd can start a unit at any time.
-        let units = (arguments.topology.units).filter(|units| process.is_some() || units.are_restarted_by_systemd);
+        let units = arguments
+            .topology
+            .units
+            .filter(|units| process.is_some() || units.are_restarted_by_systemd);
         let of_units = units.map(|units| arguments.signal(units.process(arguments.process), ProcessSignal::Kill));
         let mut effect = kill(FaultKind::Kill, what, arguments, UnsyncedWrites::Kept);
         if let Some(actions) = of_units {

@@ -103,6 +103,6 @@ pub trait Connector {
 
 /// Parses a number that a server has returned.
 pub(crate) fn number(text: &str) -> Result<u64, Failure> {
-    (text.parse())
+    text.parse()
         .map_err(|_| Failure::Unknown(format!("expected a whole number, but the server returned '{text:.40}'")))
 }

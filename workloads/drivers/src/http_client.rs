@@ -44,7 +44,10 @@ impl Link {
 
     pub async fn send(&mut self, message: Message) -> Result<Response, Failure> {
         self.sender.ready().await.map_err(not_sent)?;
-        let response = (self.sender.try_send_request(message).await)
+        let response = self
+            .sender
+            .try_send_request(message)
+            .await
             .map_err(|error| Failure::of_reply(error.message().is_some(), innermost(error.error())))?;
         let (head, body) = response.into_parts();
         Ok(Response {
@@ -169,7 +172,9 @@ impl HttpClient {
     }
 
     async fn open(&self, url: &Url) -> Result<Link, Failure> {
-        let host = (url.port_or_known_default()).and_then(|port| Host::parse(address(url), port));
+        let host = url
+            .port_or_known_default()
+            .and_then(|port| Host::parse(address(url), port));
         let host = host.ok_or_else(|| Failure::NotDone("the url has no valid host".into()))?;
         let authorities = self.authority.as_deref();
         let verify = authorities.map_or(Verify::Nothing, |_| Verify::AuthorityAndName);
@@ -178,7 +183,7 @@ impl HttpClient {
             (url.scheme() == "https").then_some(Trust { verify, authorities }),
         );
         let limit = self.connect_timeout.unwrap_or(Duration::MAX);
-        (tokio::time::timeout(limit, link).await).map_err(not_sent)?
+        tokio::time::timeout(limit, link).await.map_err(not_sent)?
     }
 
     fn message(&self, method: &str, url: &Url, json: Option<&str>) -> Result<Message, Failure> {
@@ -197,7 +202,9 @@ impl HttpClient {
             let account = BASE64_STANDARD.encode(percent_decode_str(&account).into_iter().collect::<Vec<_>>());
             request = request.header(AUTHORIZATION, format!("Basic {account}"));
         }
-        (request.body(json.unwrap_or_default().to_string().into())).map_err(not_sent)
+        request
+            .body(json.unwrap_or_default().to_string().into())
+            .map_err(not_sent)
     }
 }
 

@@ -36,7 +36,9 @@ impl PageRequest<'_> {
         let mut client = HttpClient::default();
         client.token = self.token.map(str::to_string);
         client.authority = self.authority.map(str::to_string);
-        let response = (client.send(self.post.map_or("GET", |_| "POST"), self.url, self.post)).await?;
+        let response = client
+            .send(self.post.map_or("GET", |_| "POST"), self.url, self.post)
+            .await?;
         let status = response.status;
         let body = response.bytes_up_to(max_bytes).await?;
         Ok((status, String::from_utf8_lossy(&body).into_owned()))

@@ -101,7 +101,10 @@ impl Session {
         if let Some(options) = &url.options {
             config.options(options);
         }
-        let (client, socket) = (config.connect_raw(stream, NoTls).await).map_err(|error| classify(error).failure)?;
+        let (client, socket) = config
+            .connect_raw(stream, NoTls)
+            .await
+            .map_err(|error| classify(error).failure)?;
         Ok(Session {
             client,
             ends,

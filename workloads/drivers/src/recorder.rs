@@ -91,7 +91,7 @@ impl Recorder {
             Some(Failure::NotDone(_)) => Kind::Fail,
             Some(Failure::Unknown(_)) => Kind::Info,
         };
-        (operation.kind).append_to(
+        operation.kind.append_to(
             &mut batch.groups[position].ops,
             outcome,
             operation.value,

@@ -256,10 +256,11 @@ impl Url {
         };
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-            (url.set(name, &decoded(value))).map_err(|remedy| InvalidClient::Parameter {
-                name: name.into(),
-                remedy,
-            })?;
+            url.set(name, &decoded(value))
+                .map_err(|remedy| InvalidClient::Parameter {
+                    name: name.into(),
+                    remedy,
+                })?;
         }
         if scheme == Scheme::MongoDb {
             url.complete_mongodb()?;

@@ -119,7 +119,9 @@ impl LogPipe {
         loop {
             let bytes = pipe.read_ended_lines().with_context(failed)?;
             let _ = io::stderr().write_all(&bytes);
-            (String::from_utf8_lossy(&bytes).split_terminator('\n')).for_each(|line| take(LogEvent::Line(line)));
+            String::from_utf8_lossy(&bytes)
+                .split_terminator('\n')
+                .for_each(|line| take(LogEvent::Line(line)));
             if pipe.is_closed {
                 take(LogEvent::Closed);
             }

@@ -105,7 +105,10 @@ impl LogFile {
     /// Skips the current content, which an earlier process has written.
     pub fn at_end(path: &Path) -> LogFile {
         let file = open(path).ok();
-        let position = (file.as_ref().and_then(|file| file.metadata().ok())).map_or(0, |found| found.len());
+        let position = file
+            .as_ref()
+            .and_then(|file| file.metadata().ok())
+            .map_or(0, |found| found.len());
         let mut log = LogFile {
             path: path.to_path_buf(),
             file,
@@ -120,7 +123,10 @@ impl LogFile {
     fn bytes_before_position(&self) -> Vec<u8> {
         let start = self.position.saturating_sub(COMPARED_BYTES);
         let mut bytes = vec![0; (self.position - start) as usize];
-        let is_read = (self.file.as_ref()).is_some_and(|file| file.read_exact_at(&mut bytes, start).is_ok());
+        let is_read = self
+            .file
+            .as_ref()
+            .is_some_and(|file| file.read_exact_at(&mut bytes, start).is_ok());
         if is_read { bytes } else { Vec::new() }
     }
 

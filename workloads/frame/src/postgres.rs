@@ -87,9 +87,10 @@ impl Postgres {
         let query = async {
             let session = match self.idle.take().filter(Session::is_open) {
                 Some(session) => session,
-                None => {
-                    (self.connect().await).ok_or(Failure::NotDone("PostgreSQL does not accept connections".into()))?
-                }
+                None => self
+                    .connect()
+                    .await
+                    .ok_or(Failure::NotDone("PostgreSQL does not accept connections".into()))?,
             };
             let result = session.query(sql).await.map_err(|error| error.failure);
             self.idle

@@ -141,7 +141,10 @@ impl Attention {
             rivals.extend(old.iter().map(|(name, _)| *name));
             !old.is_empty() || self.holders.of(key).count() > most
         });
-        let keys = (self.contested.keys()).filter(|key| self.active_holders(key).count() > most);
+        let keys = self
+            .contested
+            .keys()
+            .filter(|key| self.active_holders(key).count() > most);
         rivals.extend(keys.flat_map(|key| self.active_holders(key)));
         for (name, host) in &mut self.hosts {
             host.has_rival = rivals.contains(name);

@@ -116,7 +116,10 @@ impl Clients {
     pub(crate) fn is_served_without_leader(&self, since: Nanos) -> bool {
         let serves = |server: Option<Name>| self.servers.get(&server).is_some_and(|it| it.acknowledged > since);
         let members = self.log.equal_members();
-        let is_anonymous = (self.servers.iter()).all(|(server, it)| server.is_none() || it.acknowledged == Nanos::ZERO);
+        let is_anonymous = self
+            .servers
+            .iter()
+            .all(|(server, it)| server.is_none() || it.acknowledged == Nanos::ZERO);
         self.leads_by_writes
             && ((is_anonymous && serves(None)) || (!members.is_empty() && members.into_iter().map(Some).all(serves)))
     }

@@ -32,8 +32,9 @@ impl Leadership {
         ];
         // The storage has one sequence of tokens, so it cannot serve several leaders.
         let has_storage = plan.shape().is_single();
-        let supported =
-            (lanes.into_iter()).filter(|(op, _)| operations.contains(op) && (has_storage || *op != "write"));
+        let supported = lanes
+            .into_iter()
+            .filter(|(op, _)| operations.contains(op) && (has_storage || *op != "write"));
         Leadership {
             lanes: supported.map(|(_, lane)| lane).collect(),
             operations: operations.iter().copied().collect(),

@@ -199,7 +199,7 @@ impl Generator for Workload {
                 (next, _) => next,
             };
         }
-        if let Some(request) = (self.clients.as_mut()).and_then(|clients| clients.next_in_run(now, view)) {
+        if let Some(request) = self.clients.as_mut().and_then(|clients| clients.next_in_run(now, view)) {
             return NextCommand::Execute(request);
         }
         if let Some(scan) = self.scans.as_mut().and_then(|scans| scans.next_in_run(now, view)) {
@@ -275,7 +275,9 @@ impl Generator for Workload {
     }
 
     fn is_served_without_leader(&self, since: Nanos) -> bool {
-        (self.clients.as_ref()).is_some_and(|clients| clients.is_served_without_leader(since))
+        self.clients
+            .as_ref()
+            .is_some_and(|clients| clients.is_served_without_leader(since))
     }
 
     fn extra_final_time(&self) -> Nanos {

@@ -361,7 +361,8 @@ fn requests_after(bodies: Vec<Body>, paused: Option<Name>) -> Vec<usize> {
         },
     );
     requests.retain(|it| it.0 >= Nanos::secs(10));
-    (hosts().iter())
+    hosts()
+        .iter()
         .map(|host| requests.iter().filter(|it| it.1 == host.name).count())
         .collect()
 }

@@ -87,7 +87,9 @@ fn checksum(tag: u32, bytes: &[u8]) -> u32 {
 fn hardware_checksum(tag: u32, bytes: &[u8]) -> u32 {
     use std::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32};
     let (words, rest) = bytes.as_chunks();
-    let sum = (words.iter()).fold(!tag, |sum, word| _mm_crc32_u32(sum, u32::from_le_bytes(*word)));
+    let sum = words
+        .iter()
+        .fold(!tag, |sum, word| _mm_crc32_u32(sum, u32::from_le_bytes(*word)));
     !rest.iter().fold(sum, |sum, byte| _mm_crc32_u8(sum, *byte))
 }
 

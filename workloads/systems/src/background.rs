@@ -53,7 +53,9 @@ impl Settings {
             plan.options.contains_key(name).then(parse).transpose()
         };
         let writers = plan.options.get(WRITERS_OPTION.0).map_or(Ok(0), |text| {
-            (text.parse().ok().filter(|it| *it <= MAX_WRITERS))
+            text.parse()
+                .ok()
+                .filter(|it| *it <= MAX_WRITERS)
                 .ok_or_else(|| format!("invalid option writers = '{text}': expected a number from 0 to {MAX_WRITERS}"))
         })?;
         let compaction = period(COMPACTION_OPTION)?.or((writers > 0).then_some(COMPACTION_WITH_WRITERS));

@@ -98,13 +98,13 @@ pub fn all_systems() -> Vec<Box<dyn System>> {
     let custom: Box<dyn System> = Box::new(custom::CustomSystem);
     let defined = defined::DefinedSystem::shipped().iter();
     let defined = defined.map(|system| Box::new(*system) as Box<dyn System>);
-    (members
+    members
         .chain(others)
         .chain(later)
         .chain(clients)
         .chain(defined)
-        .chain([custom]))
-    .collect()
+        .chain([custom])
+        .collect()
 }
 
 /// Returns the system with this name, or `None` if the name is unknown.

@@ -168,7 +168,8 @@ mod tests {
         let timeout = |environment, nodes, options: &[(&str, &str)]| {
             let mut plan = Plan::new("raft", environment);
             plan.nodes = nodes;
-            (plan.options).extend(options.iter().map(|(key, value)| (key.to_string(), value.to_string())));
+            plan.options
+                .extend(options.iter().map(|(key, value)| (key.to_string(), value.to_string())));
             let promised = RAFT.promises(&plan).iter().find_map(|promise| promise.failure_timeout);
             promised.unwrap().0 / 1_000_000
         };

@@ -213,10 +213,9 @@ impl Coordinator {
         let send = async |method: &str, path: &str, body: Option<Value>| {
             let url = format!("http://{}:9200/{path}", self.settings.server_ip());
             let body = body.map(|body| body.to_string());
-            (self
-                .http
-                .fetch(method, &url, body.as_deref(), Duration::from_millis(900)))
-            .await
+            self.http
+                .fetch(method, &url, body.as_deref(), Duration::from_millis(900))
+                .await
         };
         let reply: Value = serde_json::from_slice(&send(method, path, body).await?.1)
             .map_err(|error| Outcome::Info(format!("invalid reply from the node: {error}")))?;

@@ -55,7 +55,8 @@ pub fn select(plan: &mut Plan, system: &Manifest, version: &str) -> Result<(), S
             "{name}@{version} and the option {option} both select a program: remove one of them"
         ));
     }
-    (plan.options).insert(option.to_string(), program.fetched_path(&fetched, version));
+    plan.options
+        .insert(option.to_string(), program.fetched_path(&fetched, version));
     Ok(())
 }
 

@@ -30,7 +30,7 @@ impl Request {
             }
             Protocol::Smtp => return None,
         };
-        let kind = (self.kind.split(' ')).map(|it| {
+        let kind = self.kind.split(' ').map(|it| {
             if it.starts_with(['(', '?']) {
                 it.into()
             } else {

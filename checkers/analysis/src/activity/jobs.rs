@@ -80,7 +80,10 @@ impl JobLog {
         let deploy = &header.plan.deploy;
         let mut rhythm = Rhythm::default();
         let idle = deploy.judged_signal().and_then(|signal| signal.idle);
-        rhythm.stated = (deploy.period.or(idle.filter(|_| header.plan.shape().is_turns()))).unwrap_or_default();
+        rhythm.stated = deploy
+            .period
+            .or(idle.filter(|_| header.plan.shape().is_turns()))
+            .unwrap_or_default();
         JobLog {
             rhythm,
             shape: header.plan.shape(),
@@ -174,7 +177,9 @@ impl JobLog {
         let injected = faults.faults().iter().filter(|fault| fault.id.is_some());
         for gap in &gaps {
             let to = gap.from + gap.duration;
-            let fault = (faults.fault_of_gap(gap.from, to, lead)).or(injected.clone().next().filter(|it| it.from < to));
+            let fault = faults
+                .fault_of_gap(gap.from, to, lead)
+                .or(injected.clone().next().filter(|it| it.from < to));
             let known = longest.entry(fault.and_then(|fault| fault.id)).or_insert(*gap);
             *known = std::cmp::max_by_key(*known, *gap, |gap| gap.duration);
         }

@@ -105,7 +105,8 @@ fn tick(key: &str) -> Option<u64> {
         })
     };
     let whole = |length: usize| key.get(..length).filter(|_| !has_fraction(length));
-    (key.parse().ok())
+    key.parse()
+        .ok()
         .or_else(|| seconds(whole(19)?))
         .or_else(|| seconds(&format!("1970-01-01 {}", whole(8)?)))
 }

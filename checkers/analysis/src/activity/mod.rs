@@ -75,8 +75,12 @@ impl Activity {
                 };
                 let leads = answer.is_some_and(|status| status.role == Role::Leader && status.reign.is_some());
                 self.work.note_answer(*host, invoked, event.time, leads);
-                (self.jobs.iter_mut()).for_each(|jobs| jobs.note_answer(*host, invoked.time));
-                (self.turns.iter_mut()).for_each(|turns| turns.note_answer(*host, invoked.time));
+                self.jobs
+                    .iter_mut()
+                    .for_each(|jobs| jobs.note_answer(*host, invoked.time));
+                self.turns
+                    .iter_mut()
+                    .for_each(|turns| turns.note_answer(*host, invoked.time));
             }
             _ => {
                 if self.has_work {

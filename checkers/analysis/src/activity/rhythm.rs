@@ -89,7 +89,9 @@ impl Rhythm {
 
     /// Returns the usual gap, or `None` before the second beat.
     pub fn usual_gap(&self) -> Option<Nanos> {
-        let measured = (self.median(|class| class.fault_free_time.0)).max(self.median(|class| class.gaps));
+        let measured = self
+            .median(|class| class.fault_free_time.0)
+            .max(self.median(|class| class.gaps));
         measured.map(|gap| gap.max(self.stated))
     }
 

@@ -365,7 +365,10 @@ fn expired_grant(turn: &Turn, guard: &str, held: &BTreeMap<Name, Vec<&Grant>>) -
 
 /// Returns the time until which a fault has kept the write of `turn`, or its commit, from the server.
 fn release_of(turn: &Turn, caught: &CaughtSteps) -> Option<Nanos> {
-    let holds = (caught.0.values()).filter(|it| it.fault.disturbance == Disturbance::LateRequest);
+    let holds = caught
+        .0
+        .values()
+        .filter(|it| it.fault.disturbance == Disturbance::LateRequest);
     let releases = holds.filter_map(|catch| {
         let (host, _, step) = catch.caught.as_ref()?;
         let released = catch.released?.time;

@@ -178,7 +178,7 @@ impl WorkLog {
                     .map_or(0, |(_, n)| n.saturating_add(1));
                 self.streak = Some((*host, streak));
                 let text = (streak < QUOTED_LINES).then(|| line.as_str().into());
-                (self.workers.or_default(*host)).add_line(at, text, self.delay);
+                self.workers.or_default(*host).add_line(at, text, self.delay);
             }
             _ => {
                 if let Some((host, write)) = event.write().filter(|(_, write)| write.is_work()) {

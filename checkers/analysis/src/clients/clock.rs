@@ -33,7 +33,7 @@ pub(super) struct ProcessClock {
 impl ProcessClock {
     /// Narrows the bounds with a batch that arrived at the time `arrival`.
     pub fn synchronize(&mut self, batch: &OperationBatch, arrival: Nanos) {
-        let request = (batch.asked.checked_sub(1)).and_then(|n| self.requests.get(n as usize));
+        let request = batch.asked.checked_sub(1).and_then(|n| self.requests.get(n as usize));
         let lower = Anchor(request.copied().unwrap_or_default(), batch.asked_at);
         let upper = Anchor(arrival, batch.sent_at);
         let now = batch.sent_at;

@@ -61,7 +61,7 @@ impl Contents {
 
     /// Names the server, or else the client.
     pub fn name(&self) -> String {
-        (self.server).map_or_else(
+        self.server.map_or_else(
             || format!("the server that {} reaches", self.reader),
             |server| server.to_string(),
         )

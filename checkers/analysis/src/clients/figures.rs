@@ -194,7 +194,11 @@ impl ClientLog {
             ended,
         };
         let last = gap(times[times.len() - 1], stop, false);
-        (times.windows(2).map(|pair| gap(pair[0], pair[1], true)).chain([last])).collect()
+        times
+            .windows(2)
+            .map(|pair| gap(pair[0], pair[1], true))
+            .chain([last])
+            .collect()
     }
 
     fn fault_figures(&self, header: &Header, fault_log: &FaultLog) -> Vec<FaultFigures> {

@@ -247,7 +247,9 @@ impl ClientLog {
             Some(_) => self.routes.iter().any(|(_, server)| *server == read.server),
             None => self.routes.iter().any(|(host, _)| *host == read.reader),
         };
-        (self.contents.values()).filter(move |read| read.error.is_some() && has_worked(read))
+        self.contents
+            .values()
+            .filter(move |read| read.error.is_some() && has_worked(read))
     }
 
     /// Returns `true` if all addresses were read, and have the same values.

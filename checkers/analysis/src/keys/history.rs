@@ -132,7 +132,10 @@ impl KeyedHistory {
     pub fn new(header: &Header) -> KeyedHistory {
         let holders = Holders::new(&header.plan);
         KeyedHistory {
-            keys: (holders.required_keys().map(|key| (key.to_string(), OfKey::default()))).collect(),
+            keys: holders
+                .required_keys()
+                .map(|key| (key.to_string(), OfKey::default()))
+                .collect(),
             holders,
             needs_all_answers: header.promises.iter().any(|promise| promise.from_lost_contact),
             has_too_many_keys: false,
@@ -296,7 +299,11 @@ impl KeyedHistory {
         let own = self.changes_of(key);
         let work = self.work_of(key);
         // A key that the plan does not list may not exist before its first event.
-        let first = (own.first().map(|event| event.index).into_iter()).chain(work.first().map(|work| work.at.index));
+        let first = own
+            .first()
+            .map(|event| event.index)
+            .into_iter()
+            .chain(work.first().map(|work| work.at.index));
         let first = first.min().filter(|_| !self.holders.is_declared(key));
         let changes = self
             .shared
@@ -434,7 +441,10 @@ impl<'a> Selection<'a> {
         if event.index < self.first {
             return;
         }
-        let own = (self.hosts.iter()).position(|cursor| Some(cursor.host) == event.body.host());
+        let own = self
+            .hosts
+            .iter()
+            .position(|cursor| Some(cursor.host) == event.body.host());
         if !matches!(event.body, Body::Pattern { .. } | Body::Effects { .. }) {
             self.select_for_all(event.index);
         }
@@ -485,7 +495,9 @@ impl<'a> Selection<'a> {
         let leaders = self.hosts.iter().filter(|cursor| cursor.claim.is_some()).count();
         let is_contested = self.history.needs_all_answers || leaders > self.history.holders.shape().holders();
         let cursor = &mut self.hosts[host];
-        let needs_all = (cursor.claim).is_some_and(|claim| is_contested || claim.epoch < self.highest);
+        let needs_all = cursor
+            .claim
+            .is_some_and(|claim| is_contested || claim.epoch < self.highest);
         let rest = if needs_all { start..end } else { end - 1..end };
         let needed = &cursor.answers.needed;
         let needed = needed[needed.partition_point(|n| *n < start)..].chunk_by(|a, b| a == b);

@@ -133,7 +133,8 @@ impl<'a> Candidate<'a> {
         lock.doubt = match intermittent {
             Some(_) if is_free || !lock.is_named => Some(Doubt::Intermittent),
             _ if lock.is_named => lock.doubt_despite_name(grants, reign),
-            _ => (lock.other_purpose(grants, reign))
+            _ => lock
+                .other_purpose(grants, reign)
                 .or_else(|| lock.lack_of_proof(grants, !earlier.is_empty(), reign))
                 .or_else(|| lock.lack_of_demand(reign)),
         };
@@ -274,7 +275,10 @@ impl<'a> Candidate<'a> {
                 "nothing was ended, because several independent servers have a lock '{name}' with an unknown holder"
             ));
         }
-        let grants = (self.open.iter()).filter_map(|grant| Some((grant.server, grant.events[0].1.grant?)));
+        let grants = self
+            .open
+            .iter()
+            .filter_map(|grant| Some((grant.server, grant.events[0].1.grant?)));
         let grants = grants.collect();
         Ok(Revocable { name, grants })
     }
@@ -315,7 +319,10 @@ impl Reign<'_> {
 
     /// Returns the last grant, if the leader had the lock at its election, and has taken it again without a fault.
     fn intermittent<'a>(&self, grants: &[&'a Grant]) -> Option<&'a Grant> {
-        let mut own = (grants.iter().copied()).filter(|it| it.holder.is_none_or(|holder| holder == self.host));
+        let mut own = grants
+            .iter()
+            .copied()
+            .filter(|it| it.holder.is_none_or(|holder| holder == self.host));
         let first = own.find(|it| began(it) <= self.start && self.start <= it.until() + NEAR)?;
         own.rfind(|it| it.server == first.server && self.is_late(it) && !self.follows_fault(it))
     }
@@ -325,7 +332,10 @@ impl Reign<'_> {
     }
 
     fn follows_fault(&self, grant: &Grant) -> bool {
-        (self.run.faults.iter()).any(|fault| (self.start..=grant.from().time).contains(fault))
+        self.run
+            .faults
+            .iter()
+            .any(|fault| (self.start..=grant.from().time).contains(fault))
     }
 
     /// Returns the earlier elections that came with a grant before `current`.

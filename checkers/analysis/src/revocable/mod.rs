@@ -102,7 +102,10 @@ impl LockEvidence {
             _ => {}
         }
         for host in event.killed_or_exited_hosts() {
-            (self.elections.values_mut().flatten()).for_each(|it| it.is_over |= it.host == *host);
+            self.elections
+                .values_mut()
+                .flatten()
+                .for_each(|it| it.is_over |= it.host == *host);
         }
     }
 
@@ -148,7 +151,10 @@ impl LockEvidence {
         }
         locks.retain(|_, grants| grants.len() > 1 || grants.iter().any(|grant| grant.closed.is_none()));
         let locks: Vec<_> = locks.into_values().collect();
-        let keys = (self.elections.iter()).filter(|(own, _)| key.is_none_or(|key| key == *own));
+        let keys = self
+            .elections
+            .iter()
+            .filter(|(own, _)| key.is_none_or(|key| key == *own));
         let mut choices = keys.filter_map(|(key, elections)| {
             let election = elections.iter().rfind(|it| it.host == host && !it.is_over)?;
             let reign = Reign {

@@ -120,7 +120,10 @@ fn choice(setting: &str, script: &str) -> String {
         }
     }
     match run.identify(name("c1"), None, Nanos::secs(30)) {
-        Ok(lock) => (lock.grants.iter()).fold(lock.name, |text, (server, _)| format!("{text} {server}")),
+        Ok(lock) => lock
+            .grants
+            .iter()
+            .fold(lock.name, |text, (server, _)| format!("{text} {server}")),
         Err(why) => why,
     }
 }

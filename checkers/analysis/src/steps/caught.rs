@@ -119,7 +119,9 @@ impl CaughtSteps {
         for (id, catch) in &mut self.0 {
             match &event.body {
                 Body::StepCaught(host, step) if step.fault == Some(*id) => {
-                    (catch.caught).get_or_insert_with(|| (*host, event.position(), StepEvent::clone(step)));
+                    catch
+                        .caught
+                        .get_or_insert_with(|| (*host, event.position(), StepEvent::clone(step)));
                 }
                 Body::Step(host, step) if step.fault == Some(*id) => {
                     // The outcome of a late answer is known before the gate reports its catch.

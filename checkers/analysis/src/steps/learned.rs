@@ -127,7 +127,8 @@ impl Moments {
             Body::Step(host, step) => self.steps.entry(*host).or_default().push(step.as_ref().clone()),
             Body::Phase { phase } if *phase == RunPhase::Faults => self.faults_began = Some(event.time),
             Body::Fault(step) if event.kind == Kind::Invoke && matches!(step.action, Action::Terminate { .. }) => {
-                (self.shutdowns).extend(step.targets.iter().map(|host| (*host, event.time, Nanos::MAX)));
+                self.shutdowns
+                    .extend(step.targets.iter().map(|host| (*host, event.time, Nanos::MAX)));
             }
             Body::Started { host, .. } => {
                 let own = self.shutdowns.iter_mut().filter(|it| it.0 == *host);
@@ -139,7 +140,8 @@ impl Moments {
 
     fn has_win(&self, host: Name, from: Nanos, to: Nanos) -> bool {
         let wins = self.wins.get(&host).map_or(&[][..], Vec::as_slice);
-        (wins.get(wins.partition_point(|at| *at < from))).is_some_and(|at| *at <= to)
+        wins.get(wins.partition_point(|at| *at < from))
+            .is_some_and(|at| *at <= to)
     }
 
     /// Returns `None` for the requests of a standby that only waits.
@@ -238,8 +240,9 @@ impl Learned {
                 seen.follows += u64::from(earlier.clone().next().is_some());
                 seen.follows_change += u64::from(ends_turn || earlier.any(|it| it.may_change() && !it.in_transaction));
                 seen.precedes_change += u64::from(second_change(&steps[index..], near).is_some());
-                let mut later =
-                    (steps[index + 1..].iter()).take_while(|it| it.sent <= step.sent + header.failure_timeout());
+                let mut later = steps[index + 1..]
+                    .iter()
+                    .take_while(|it| it.sent <= step.sent + header.failure_timeout());
                 let leads_to_work = match later.clone().next() {
                     // The commit of the work counts as work too.
                     _ if !work.is_empty() => {
@@ -252,13 +255,13 @@ impl Learned {
                 seen.leads_to_work += u64::from(leads_to_work && !step.is_work && !moments.shape.has_leaders());
                 seen.reads_work |= step.reads && work.contains(&step.object().to_lowercase());
                 let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2)
-                    || (moments
+                    || moments
                         .beliefs
                         .reigns()
                         .iter()
                         .filter(|it| it.host == host)
-                        .filter_map(|it| it.end.as_ref()))
-                    .any(|(end, _)| end.time.0.abs_diff(step.sent.0) <= near.0);
+                        .filter_map(|it| it.end.as_ref())
+                        .any(|(end, _)| end.time.0.abs_diff(step.sent.0) <= near.0);
                 seen.surrounds += u64::from(is_near_win || situation == Situation::Shutdown);
             }
         }

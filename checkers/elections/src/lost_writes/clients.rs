@@ -97,7 +97,13 @@ pub(super) fn evidence(state: &State) -> Result<Evidence, String> {
     let log = &state.clients;
     let losses = log.proven_losses(&state.header).ok_or_else(|| obstacle(state))?;
     let figures = ClientFigures::new(&state.header, log, &state.fault_log).faults;
-    let bound = (state.header.plan.deploy.client.as_ref()).and_then(|client| client.max_loss);
+    let bound = state
+        .header
+        .plan
+        .deploy
+        .client
+        .as_ref()
+        .and_then(|client| client.max_loss);
     let group = |loss: &Loss| {
         let server = loss.server.map_or("the database".into(), |it| it.to_string());
         let (from, to) = loss.period();

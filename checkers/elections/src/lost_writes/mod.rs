@@ -57,7 +57,7 @@ impl Checker for DurableWrites {
             Err(why) => return unknown(&why),
         };
         for group in &evidence.groups {
-            (self.lost).extend(
+            self.lost.extend(
                 group
                     .acknowledged
                     .iter()

@@ -7,7 +7,11 @@ use Validity::{Invalid, Unknown, ValidWithHazards};
 /// Returns a header with the candidates n1 and n2, the server n3, and a promise with exceptions.
 fn unless(guarantee: Guarantee, kinds: &[FaultKind]) -> Header {
     let mut header = observed_header();
-    for (host, role) in (header.hosts.iter_mut()).zip([HostRole::Candidate, HostRole::Candidate, HostRole::Server]) {
+    for (host, role) in header
+        .hosts
+        .iter_mut()
+        .zip([HostRole::Candidate, HostRole::Candidate, HostRole::Server])
+    {
         host.role = role;
     }
     let promise = header.promises.iter_mut().find(|p| p.guarantee == guarantee);

@@ -151,7 +151,10 @@ fn a_lock_that_stays_idle_is_a_hazard_and_one_that_is_passed_on_is_not() {
         .unwrap();
         header.promises.retain(|it| it.guarantee != Guarantee::Stability);
         header.promises.push(Promise::for_stability());
-        (header.promises.iter_mut()).for_each(|it| it.failure_timeout = Some(Nanos::millis(1500)));
+        header
+            .promises
+            .iter_mut()
+            .for_each(|it| it.failure_timeout = Some(Nanos::millis(1500)));
         header
     };
     let stability = |keys, held, validity, words| check(&of(keys), "stability", &turns(held), validity, words);
@@ -198,7 +201,10 @@ fn a_failover_is_bounded_by_the_lease_unless_a_server_has_restarted() {
         Guarantee::Progress,
         68,
     );
-    (header.promises.iter_mut()).for_each(|it| it.is_estimate = it.guarantee == Guarantee::Progress);
+    header
+        .promises
+        .iter_mut()
+        .for_each(|it| it.is_estimate = it.guarantee == Guarantee::Progress);
     let text = |events: &str| {
         let answers = answers(&[], 1000, 1200) + &answers(&[], 20_000, 20_200);
         format!("10 n1 elected 0/1; 60 phase faults; 500 n1 deposed 1; {events}; {answers}")

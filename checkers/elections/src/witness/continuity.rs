@@ -55,7 +55,12 @@ fn end_of(reign: &ReignInterval) -> Nanos {
 }
 
 fn gaps<'a>(lock: &'a ElectionLock<'a>, state: &'a State) -> Vec<Gap<'a>> {
-    let line_delay = (state.header.plan.deploy.judged_signal()).map_or(Nanos::ZERO, Observe::line_delay);
+    let line_delay = state
+        .header
+        .plan
+        .deploy
+        .judged_signal()
+        .map_or(Nanos::ZERO, Observe::line_delay);
     let mut newest = BTreeMap::new();
     let gap = |after: &'a Hold<'a>| {
         let server = after.grant.server;

@@ -68,7 +68,7 @@ fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Fact> 
 fn missing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fact> {
     // The first leader may also create keys that are no locks.
     let is_lock = is_lock_name(lock.key) || lock.holds.iter().any(|hold| hold.holder.is_some_and(|it| it != holder));
-    let first = (grant.events.iter()).position(|(_, event)| event.permanent && is_lock)?;
+    let first = grant.events.iter().position(|(_, event)| event.permanent && is_lock)?;
     let key = lock.key;
     let at = grant.events[first].0;
     let later = grant.events[first..].iter().find(|(_, event)| event.ttl.is_some());
@@ -120,7 +120,10 @@ impl Checker for LockUse {
     fn finish(&mut self, state: &State) -> Verdict {
         let LockUse(guarantee, find, clean) = *self;
         let locks = election_locks(state);
-        let mut events = (locks.iter().flat_map(|lock| &lock.holds)).flat_map(|hold| &hold.grant.events);
+        let mut events = locks
+            .iter()
+            .flat_map(|lock| &lock.holds)
+            .flat_map(|hold| &hold.grant.events);
         if locks.is_empty() {
             return without_lock(state, guarantee);
         } else if guarantee == LockOwner && events.all(|(_, event)| event.sender.is_none()) {
@@ -134,8 +137,10 @@ impl Checker for LockUse {
         let mut known = BTreeSet::new();
         let mut total = 0;
         for lock in &locks {
-            for (holder, found) in
-                (lock.holds.iter()).filter_map(|it| Some((it.holder, find(lock, it.grant, it.holder?)?)))
+            for (holder, found) in lock
+                .holds
+                .iter()
+                .filter_map(|it| Some((it.holder, find(lock, it.grant, it.holder?)?)))
             {
                 total += 1;
                 // The same program makes the same mistake in each reign, and on each server.

@@ -78,7 +78,11 @@ fn has_led_in(hold: &Hold, state: &State) -> bool {
         let end = reign.end.as_ref().map_or(Nanos::MAX, |(at, _)| at.time);
         reign.first_evidence.time <= hold.grant.until() && hold.grant.from().time <= end
     };
-    (state.beliefs.reigns().iter()).any(|reign| Some(reign.host) == hold.holder && is_during(reign))
+    state
+        .beliefs
+        .reigns()
+        .iter()
+        .any(|reign| Some(reign.host) == hold.holder && is_during(reign))
 }
 
 fn trespass<'a>(host: Name, line: &'a Line, locks: &'a [ElectionLock<'a>], state: &State) -> Option<Trespass<'a>> {
@@ -86,7 +90,9 @@ fn trespass<'a>(host: Name, line: &'a Line, locks: &'a [ElectionLock<'a>], state
         let earlier = &lock.holds[..lock
             .holds
             .partition_point(|hold| hold.grant.from().time < line.earliest)];
-        let foreign = (earlier.iter()).filter(|hold| hold.grant.confirmed > line.at && hold.holder != Some(host));
+        let foreign = earlier
+            .iter()
+            .filter(|hold| hold.grant.confirmed > line.at && hold.holder != Some(host));
         let mut proven: Vec<_> = foreign
             .filter_map(|hold| Some((hold, confirmation(hold.grant, line, state)?)))
             .collect();
@@ -119,8 +125,9 @@ impl Trespass<'_> {
             .iter()
             .rev()
             .filter(|hold| hold.grant.server == next.server);
-        let seen =
-            (of_server.filter(|hold| hold.grant.from() <= next.from())).take_while(|hold| !hold.grant.is_found());
+        let seen = of_server
+            .filter(|hold| hold.grant.from() <= next.from())
+            .take_while(|hold| !hold.grant.is_found());
         let own = seen
             .into_iter()
             .find(|hold| hold.holder.is_none_or(|it| it == self.host))?;
@@ -130,7 +137,9 @@ impl Trespass<'_> {
     /// Returns `true` if the host could know of its loss without a message.
     fn was_foreseeable(&self) -> bool {
         let is_own_doing = |event: &LockEvent| event.change == LockChange::Expired || event.sender == Some(self.host);
-        (self.grants.iter()).all(|grant| self.loss(grant).is_some_and(|(_, event)| is_own_doing(event)))
+        self.grants
+            .iter()
+            .all(|grant| self.loss(grant).is_some_and(|(_, event)| is_own_doing(event)))
     }
 
     fn story(&self) -> (Vec<String>, Vec<Position>) {
@@ -242,6 +251,8 @@ fn judge(state: &State) -> Verdict {
         summary,
         found.iter().map(|it| it.describe(state)).collect(),
     );
-    (verdict.measurements).extend(margin.map(|margin| figure(MARGIN, margin, "s")));
+    verdict
+        .measurements
+        .extend(margin.map(|margin| figure(MARGIN, margin, "s")));
     verdict
 }

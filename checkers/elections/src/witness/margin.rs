@@ -32,7 +32,10 @@ fn of_hold(hold: &Hold, lock: &ElectionLock, lines: &BTreeMap<Name, Vec<&Line>>,
     let is_timeout =
         event.change == LockChange::Expired || (event.change == LockChange::Ended && faults.iter().any(is_cut));
     // The holder can keep the lock on other servers, or take it again.
-    let others = (lock.holds.iter()).filter(|other| other.holder.is_none_or(|it| it == holder));
+    let others = lock
+        .holds
+        .iter()
+        .filter(|other| other.holder.is_none_or(|it| it == holder));
     let later = others.filter(|other| other.grant.confirmed.time > at.time + NEAR || other.grant.from() > *at);
     let next = later.map(|other| began(other.grant) - NEAR).min().unwrap_or(Nanos::MAX);
     let last = lines.get(&holder)?.iter().rfind(|line| line.acted() < next)?.acted();

@@ -218,8 +218,11 @@ fn list_resources(engine: &Engine, label: &str) -> Result<Vec<Resource>> {
             let name = listed.names.and_then(|names| names.into_iter().next());
             let id = listed.id?;
             let labels = listed.labels?;
-            let has_command =
-                || (engine.inspect(&id)).is_ok_and(|found| !found.exec_ids.unwrap_or_default().is_empty());
+            let has_command = || {
+                engine
+                    .inspect(&id)
+                    .is_ok_and(|found| !found.exec_ids.unwrap_or_default().is_empty())
+            };
             let has_agent = || labels.get(ROLE).is_none_or(|role| role == SIDECAR && has_command());
             Some(Resource {
                 running: listed.state == Some(ContainerSummaryStateEnum::RUNNING) && has_agent(),

@@ -64,7 +64,12 @@ impl ContainerRun {
 
     /// Copies `program` to [`ContainerRun::agent_path`].
     pub fn upload(&self, program: &Path, sidecar: &str) -> Result<()> {
-        if !(self.equipped.lock().expect("the mutex is not poisoned")).insert(sidecar.to_string()) {
+        if !self
+            .equipped
+            .lock()
+            .expect("the mutex is not poisoned")
+            .insert(sidecar.to_string())
+        {
             return Ok(());
         }
         let tar = self.archive.get_or_load(program, Archive::pack)?.tar.clone();
@@ -78,7 +83,10 @@ impl ContainerRun {
             .iter()
             .take(1)
             .try_for_each(|first| self.upload(program, first))?;
-        (self.equipped.lock().expect("the mutex is not poisoned")).extend(sidecars.iter().cloned());
+        self.equipped
+            .lock()
+            .expect("the mutex is not poisoned")
+            .extend(sidecars.iter().cloned());
         Ok(())
     }
 

@@ -46,7 +46,9 @@ pub(super) fn with_password(launch: &LaunchRequest, engine: &Engine, own: &str) 
     .concat();
     let password = of_server(&command, &settings.env.unwrap_or_default());
     let mut launch = launch.clone();
-    (launch.env).extend(password.map(|password| (REDIS_PASSWORD_VARIABLE.to_string(), password)));
+    launch
+        .env
+        .extend(password.map(|password| (REDIS_PASSWORD_VARIABLE.to_string(), password)));
     launch
 }
 

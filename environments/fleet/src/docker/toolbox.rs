@@ -28,7 +28,11 @@ impl Toolbox {
     /// Finds the files. Returns the name of a required program if this machine lacks it.
     pub fn find(binary: &Path) -> Result<Toolbox, &'static str> {
         let folders = format!("{SYSTEM_PATH}:{}", std::env::var("PATH").unwrap_or_default());
-        let find = |name: &str| (std::env::split_paths(&folders).map(|dir| dir.join(name))).find(|path| path.is_file());
+        let find = |name: &str| {
+            std::env::split_paths(&folders)
+                .map(|dir| dir.join(name))
+                .find(|path| path.is_file())
+        };
         let mut files = BTreeMap::new();
         for name in REQUIRED.split(' ') {
             files.insert(Path::new("/bin").join(name), find(name).ok_or(name)?);
@@ -52,7 +56,13 @@ impl Toolbox {
             .flat_map(|library| iptables_extensions(library))
             .collect();
         let data = DATA.map(PathBuf::from).into_iter().filter(|path| path.is_file());
-        files.extend((libraries.into_iter().chain(extensions).chain(data)).map(|path| (path.clone(), path)));
+        files.extend(
+            libraries
+                .into_iter()
+                .chain(extensions)
+                .chain(data)
+                .map(|path| (path.clone(), path)),
+        );
         Ok(Toolbox(files))
     }
 
@@ -116,7 +126,9 @@ fn libraries(output: &str) -> Vec<PathBuf> {
 
 /// Returns the extensions of iptables, if `library` is the one that loads them. They are in a folder beside it.
 fn iptables_extensions(library: &Path) -> Vec<PathBuf> {
-    let is_loader = (library.file_name()).is_some_and(|name| name.to_string_lossy().starts_with("libxtables."));
+    let is_loader = library
+        .file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with("libxtables."));
     let real = library.canonicalize().ok().filter(|_| is_loader);
     let below_usr = real
         .as_ref()

@@ -104,7 +104,9 @@ pub(crate) fn choose_address(addresses: &[InterfaceAddress], network: Option<&st
         .map(str::parse)
         .transpose()
         .map_err(|why| format!("invalid --network: {why}"));
-    (network.and_then(|network| choose(None, addresses, network))).map_err(anyhow::Error::msg)
+    network
+        .and_then(|network| choose(None, addresses, network))
+        .map_err(anyhow::Error::msg)
 }
 
 /// Whether other hosts can reach an address.

@@ -213,7 +213,8 @@ impl AgentConnection {
     /// Waits for the first answer to a heartbeat.
     pub fn await_clock(&self) -> Result<(), String> {
         let is_pending = |state: &mut State| state.loss_reason.is_none() && !state.clock.is_measured();
-        let (state, _) = (self.state_changed)
+        let (state, _) = self
+            .state_changed
             .wait_timeout_while(self.state(), SILENCE_TIMEOUT, is_pending)
             .expect("the mutex is not poisoned");
         let measured = state.clock.is_measured().then_some(());

@@ -13,7 +13,10 @@ impl Fleet {
         let links: Vec<Link> = hosts()
             .flat_map(|src| hosts().filter(move |dst| *dst != src).map(move |dst| Link { src, dst }))
             .collect();
-        let prepare = || (self.send_each(hosts().map(|host| (host, HostCommand::Prepare(kind).into())))).1;
+        let prepare = || {
+            self.send_each(hosts().map(|host| (host, HostCommand::Prepare(kind).into())))
+                .1
+        };
         let mut problems = match kind {
             FaultKind::Partition => hosts().filter_map(|host| self.missing(host, "iptables")).collect(),
             FaultKind::Packet => links

@@ -35,7 +35,9 @@ impl Fleet {
     }
 
     pub(super) fn has_end_down(&self, link: Link) -> bool {
-        ([link.src, link.dst].into_iter()).any(|name| self.host(name).is_ok_and(|host| host.is_down()))
+        [link.src, link.dst]
+            .into_iter()
+            .any(|name| self.host(name).is_ok_and(|host| host.is_down()))
     }
 
     /// Disconnects from a host that is about to end. The exits of its processes are not reported.
@@ -51,7 +53,9 @@ impl Fleet {
         *self.hosts[&name].lock().expect("the mutex is not poisoned") = Arc::new(new.into());
         let others = self.hosts.keys().filter(|other| **other != name);
         let links = self.links.lock().expect("the mutex is not poisoned").clone();
-        let blocked = (links.into_iter()).filter(|(link, state)| state.blocked && [link.src, link.dst].contains(&name));
+        let blocked = links
+            .into_iter()
+            .filter(|(link, state)| state.blocked && [link.src, link.dst].contains(&name));
         self.send_all(others.map(|other| (*other, self.peers_command(*other))))
             .and_then(|_| self.restore_links(name))
             .and_then(|()| self.verify_blocked(&blocked.map(|(link, _)| link).collect::<Vec<_>>()))

@@ -59,8 +59,11 @@ pub(super) struct Attachment {
 impl Fleet {
     /// Like [`Fleet::start`], with one of `machines` for each host.
     pub(crate) fn attach(config: HostBackendConfig, machines: Vec<AttachedMachine>) -> Result<Arc<Fleet>> {
-        let commands =
-            (config.hosts.iter().zip(&machines)).filter_map(|(host, it)| Some((host.name, it.power.clone()?)));
+        let commands = config
+            .hosts
+            .iter()
+            .zip(&machines)
+            .filter_map(|(host, it)| Some((host.name, it.power.clone()?)));
         let power = Power::new(commands.collect());
         let addresses = Mutex::default();
         let mut fleet = Fleet::start(config, machines.into_iter().map(|it| Arc::new(it) as _).collect(), None)?;
@@ -91,7 +94,8 @@ impl Fleet {
 
     pub(super) fn send_addresses(&self) -> Result<(), String> {
         let _turn = self.attachment.as_ref().map(|it| it.addresses.lock());
-        (self.send_all(self.hosts.keys().map(|host| (*host, self.peers_command(*host))))).map(drop)
+        self.send_all(self.hosts.keys().map(|host| (*host, self.peers_command(*host))))
+            .map(drop)
     }
 
     /// Delays changes of the addresses during an action that counts the packets of rules.

@@ -183,7 +183,9 @@ impl Fleet {
         }
         let program = connected.first().map(|host| host.greeting.program.clone());
         let shared_clocks = handshake::shared_clocks(&connected);
-        let hosts = (connected.into_iter()).map(|host| (host.name, Mutex::new(Arc::new(host.into()))));
+        let hosts = connected
+            .into_iter()
+            .map(|host| (host.name, Mutex::new(Arc::new(host.into()))));
         // If a later step fails, `fleet` is dropped, which heals the hosts.
         let fleet = Fleet {
             reset_command: None,
@@ -213,10 +215,14 @@ impl Fleet {
 
     /// Builds the command that tells one host (`to`) the addresses of all other hosts.
     fn peers_command(&self, to: Name) -> proto::AgentCommand {
-        let addresses = (self.all_hosts().into_iter().zip(1..)).map(|(host, n)| match host.is_down() {
-            true => (host.connection.host, (guests::unused_address(n), Vec::new())),
-            false => (host.connection.host, (host.ip, host.addresses())),
-        });
+        let addresses = self
+            .all_hosts()
+            .into_iter()
+            .zip(1..)
+            .map(|(host, n)| match host.is_down() {
+                true => (host.connection.host, (guests::unused_address(n), Vec::new())),
+                false => (host.connection.host, (host.ip, host.addresses())),
+            });
         let mut peers = addresses::peers(&addresses.collect());
         peers.remove(&to);
         proto::AgentCommand::Peers(peers)
@@ -487,7 +493,10 @@ impl HostBackend for Fleet {
     }
 
     fn start_tap(&self, host: Name, patterns: &[String], sink: FindingSink) -> Result<(), String> {
-        (self.taps.lock().expect("the mutex is not poisoned")).insert(host, (patterns.to_vec(), sink));
+        self.taps
+            .lock()
+            .expect("the mutex is not poisoned")
+            .insert(host, (patterns.to_vec(), sink));
         self.order_tap(host)
     }
 

@@ -30,7 +30,9 @@ impl Fleet {
                 content: BASE64_STANDARD.encode(&lines),
             };
             let reply = host.connection.send_command(AgentCommand::WriteFilePart(file));
-            (reply.wait_for_reply(COMMAND_TIMEOUT)).map_err(|why| anyhow!("failed to send the host names: {why}"))?;
+            reply
+                .wait_for_reply(COMMAND_TIMEOUT)
+                .map_err(|why| anyhow!("failed to send the host names: {why}"))?;
             let notice = host.connection.state().machine.clone();
             hostnames.extend(notice.map(|notice| format!("{}={}", host.connection.host, notice.hostname)));
         }

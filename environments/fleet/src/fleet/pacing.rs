@@ -10,7 +10,11 @@ impl Fleet {
         let hosts = self.all_hosts();
         let order = serde_json::json!(order).to_string();
         // The line of a run refers to the monotonic clock of the control process.
-        if (self.hosts.keys()).any(|host| self.shared_clocks.get(host).is_none_or(|with| with != "control")) {
+        if self
+            .hosts
+            .keys()
+            .any(|host| self.shared_clocks.get(host).is_none_or(|with| with != "control"))
+        {
             return Err("the hosts do not run on the kernel of this machine".into());
         }
         for host in &hosts {
@@ -34,7 +38,9 @@ impl Fleet {
 
 fn await_answer(connection: &AgentConnection) -> Result<PaceReport, String> {
     let is_pending = |state: &mut State| state.loss_reason.is_none() && state.pace_answer.is_none();
-    let waited = (connection.state_changed).wait_timeout_while(connection.state(), COMMAND_TIMEOUT, is_pending);
+    let waited = connection
+        .state_changed
+        .wait_timeout_while(connection.state(), COMMAND_TIMEOUT, is_pending);
     let answer = waited.expect("the mutex is not poisoned").0.pace_answer.take();
     serde_json::from_slice(&answer.ok_or("the agent does not answer")?).map_err(|error| error.to_string())?
 }

@@ -89,15 +89,15 @@ impl Fleet {
         let log = File::options().create(true).append(true).open(self.power_log(name))?;
         host.connection.expect_power_off();
         host.is_cut_off.store(true, Ordering::SeqCst);
-        let child = (Command::new("sh")
+        let child = Command::new("sh")
             .args(["-c", &command.script])
-            .current_dir(&command.dir))
-        .env("SPLITBRAIN_MACHINE", &command.machine)
-        .process_group(0)
-        .stdin(Stdio::piped())
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()?;
+            .current_dir(&command.dir)
+            .env("SPLITBRAIN_MACHINE", &command.machine)
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()?;
         power.running().insert(name, child);
         Ok(())
     }

@@ -168,7 +168,10 @@ fn try_file(session: &Session, user: &str, path: &Path, certificates: &[PathBuf]
     let mut beside = path.as_os_str().to_owned();
     beside.push(CERTIFICATE_SUFFIX);
     let beside = Some(PathBuf::from(beside)).filter(|path| path.exists() && !certificates.contains(path));
-    (beside.iter().chain(certificates)).any(|certificate| try_certificate(session, user, certificate, &key, rejected))
+    beside
+        .iter()
+        .chain(certificates)
+        .any(|certificate| try_certificate(session, user, certificate, &key, rejected))
 }
 
 /// `key` is the content of the key file.

@@ -138,11 +138,16 @@ fn route_over(
             *earlier,
             depth + 1,
         )?))),
-        None => (options.first("proxycommand")).map(|command| Proxy::Command(tokens.expand(command))),
+        None => options
+            .first("proxycommand")
+            .map(|command| Proxy::Command(tokens.expand(command))),
     };
     let auth = Auth {
         identities: identities(settings, &options, &tokens)?,
-        certificates: (options.all("certificatefile").map(|file| tokens.path(file))).collect::<Result<_>>()?,
+        certificates: options
+            .all("certificatefile")
+            .map(|file| tokens.path(file))
+            .collect::<Result<_>>()?,
         agent: agent(&options, &tokens)?,
         fallback: FallbackKeys::Default,
     };

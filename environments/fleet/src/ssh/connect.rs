@@ -51,7 +51,12 @@ pub(super) fn connect(route: &Route, handle: &Arc<ShutdownHandle>) -> Result<Con
             let output = OwnedFd::from(far);
             // Ctrl-C must not end the connection, over which the run heals its faults.
             let mut proxy = Command::new("sh");
-            let mut child = (proxy.args(["-c", command]).process_group(0).stdin(input).stdout(output)).spawn()?;
+            let mut child = proxy
+                .args(["-c", command])
+                .process_group(0)
+                .stdin(input)
+                .stdout(output)
+                .spawn()?;
             drop(proxy);
             thread::Builder::new()
                 .name("ssh proxy".into())

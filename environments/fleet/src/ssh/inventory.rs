@@ -23,13 +23,13 @@ pub(super) struct InventoryHost {
 pub(super) fn read(file: &str) -> Result<Vec<InventoryHost>> {
     let path = expand_home(file)?;
     ensure!(path.exists(), "the inventory {file} does not exist");
-    let output = (Command::new("ansible-inventory")
+    let output = Command::new("ansible-inventory")
         .args(["--list", "--inventory"])
-        .arg(path))
-    .env("ANSIBLE_INVENTORY_UNPARSED_FAILED", "true")
-    .stdin(Stdio::null())
-    .output()
-    .context("failed to run ansible-inventory: install ansible-core, or list the machines with --hosts")?;
+        .arg(path)
+        .env("ANSIBLE_INVENTORY_UNPARSED_FAILED", "true")
+        .stdin(Stdio::null())
+        .output()
+        .context("failed to run ansible-inventory: install ansible-core, or list the machines with --hosts")?;
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),

@@ -109,7 +109,9 @@ impl Worker {
             host: hello.host,
             run: hello.run_id.clone(),
             ledger: UndoLedger::open(&state, head)?,
-            units: (units.clone()).map(|units| Units::new(hello.host, units, state.clone(), hello.fault_bypass)),
+            units: units
+                .clone()
+                .map(|units| Units::new(hello.host, units, state.clone(), hello.fault_bypass)),
             has_sent_notice: false,
             has_published_names: false,
             state,

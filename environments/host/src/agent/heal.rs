@@ -442,8 +442,12 @@ fn units(state: &StateDir, entries: &[Entry], healed: &mut Healed) {
 
 fn host_names(healed: &mut Healed) {
     match super::names::withdraw() {
-        Ok(had_lines) => (healed.removed_leftovers).extend(had_lines.then(|| "the names in /etc/hosts".into())),
-        Err(error) => (healed.remaining_leftovers).push(format!("failed to restore /etc/hosts: {error}")),
+        Ok(had_lines) => healed
+            .removed_leftovers
+            .extend(had_lines.then(|| "the names in /etc/hosts".into())),
+        Err(error) => healed
+            .remaining_leftovers
+            .push(format!("failed to restore /etc/hosts: {error}")),
     }
 }
 

@@ -304,14 +304,22 @@ impl TargetProcess {
 
     /// Sets the parameters without a stop. The process must be patched already, or stand at the start of its program.
     pub fn write_parameters(&self, memory: &File, params: &SkewParams) -> Result<(), TraceError> {
-        let write = |plan: Plan| (plan.writes.iter()).try_for_each(|(at, bytes)| self.write(memory, *at, bytes));
-        (self.plan(memory, params).and_then(write)).map_err(|why| or_gone(self.pid, &self.identity, why))
+        let write = |plan: Plan| {
+            plan.writes
+                .iter()
+                .try_for_each(|(at, bytes)| self.write(memory, *at, bytes))
+        };
+        self.plan(memory, params)
+            .and_then(write)
+            .map_err(|why| or_gone(self.pid, &self.identity, why))
     }
 
     /// Returns `true` if the block of the process has these parameters.
     pub fn has_parameters(&self, memory: &File, params: &SkewParams) -> io::Result<bool> {
         let active = |block: VdsoCodeBlock| block.0[block.parameter_offset(block.params_version())..].to_vec();
-        Ok((self.block(memory)?).is_some_and(|block| active(block).starts_with(&params.to_bytes())))
+        Ok(self
+            .block(memory)?
+            .is_some_and(|block| active(block).starts_with(&params.to_bytes())))
     }
 
     /// Checks that the clocks of the process are still skewed as `params` specifies.

@@ -42,7 +42,7 @@ impl Executor {
         // The processes of a container wait at their gate. One of them may start another one meanwhile.
         let table = &self.process_table;
         let mut adopted = Vec::new();
-        while let Some(new) = (table.processes_on(&[host]).into_iter()).find(|it| !adopted.contains(it)) {
+        while let Some(new) = table.processes_on(&[host]).into_iter().find(|it| !adopted.contains(it)) {
             table.pacer(host).expect("the pacer was added").adopt(new.1)?;
             adopted.push(new);
         }

@@ -121,7 +121,8 @@ fn damage(original: &Content, wanted: &Corruption, rng: &mut Rng) -> (Content, S
             format!("has bit {bit} of byte {at} flipped"),
         );
     }
-    let lost = (wanted.bytes)
+    let lost = wanted
+        .bytes
         .unwrap_or_else(|| rng.random_range(1..=end.min(MAX_RANDOM_TAIL)))
         .min(end);
     data.truncate((end - lost) as usize);

@@ -98,7 +98,8 @@ impl FlowFaults {
     /// Tests that the kernel can reject packets. The test rule matches no packet.
     pub fn check_rejection(&self) -> io::Result<()> {
         let rule = Rule::new(Direction::Out).protocol(false, TCP).reject(TCP);
-        (self.try_rule(rule)).map_err(|e| explain(&e, "the module nft_reject_inet"))
+        self.try_rule(rule)
+            .map_err(|e| explain(&e, "the module nft_reject_inet"))
     }
 
     /// Tests that the kernel can hold packets and close sockets. The test uses its own connection over loopback.
@@ -265,7 +266,9 @@ impl FlowFaults {
         let mut matching = sockets::established()?;
         matching.retain(|socket| {
             peers.contains_key(&socket.remote.ip())
-                && (wanted.port).is_none_or(|port| [socket.local_port, socket.remote.port()].contains(&port))
+                && wanted
+                    .port
+                    .is_none_or(|port| [socket.local_port, socket.remote.port()].contains(&port))
                 && (candidates.is_own)(socket.inode)
         });
         let ages = self.table.connection_ages()?;
@@ -344,7 +347,10 @@ impl FlowFaults {
 
     /// Checks that a fault is in effect.
     pub fn verify(&self, fault: u32) -> io::Result<String> {
-        let active = (self.active.get(&fault)).ok_or_else(|| io::Error::other("no such fault was injected"))?;
+        let active = self
+            .active
+            .get(&fault)
+            .ok_or_else(|| io::Error::other("no such fault was injected"))?;
         let counters = self.table.counters(fault)?;
         let expected = active.rule_count;
         if counters.len() != expected {
@@ -443,7 +449,10 @@ fn reset_clients(redirection: &Redirection) -> io::Result<()> {
             && port.is_none_or(|port| port == it.remote.port())
             && !direct.iter().any(|older| older.is(it))
     };
-    (sockets::established()?.iter().filter(is_affected)).try_for_each(TcpSocket::destroy)
+    sockets::established()?
+        .iter()
+        .filter(is_affected)
+        .try_for_each(TcpSocket::destroy)
 }
 
 fn except_probes(rule: Rule) -> Rule {

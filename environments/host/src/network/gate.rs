@@ -260,7 +260,10 @@ fn close((client, server): Ends) -> io::Result<()> {
     let mut own = sockets::receiving()?;
     own.retain(|socket| (socket.local_port, socket.remote) == (client.port(), server));
     own.iter().try_for_each(TcpSocket::destroy)?;
-    match (sockets::receiving()?.iter()).any(|open| own.iter().any(|socket| socket.is(open))) {
+    match sockets::receiving()?
+        .iter()
+        .any(|open| own.iter().any(|socket| socket.is(open)))
+    {
         true => Err(io::Error::other(format!("the connection with {server} is still open"))),
         false => Ok(()),
     }

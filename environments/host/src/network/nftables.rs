@@ -309,8 +309,9 @@ impl Table {
             .except_loopback()
             .protocol(true, TCP)
             .tcp_flag(SYN, true);
-        let remember =
-            (syn.load(TRANSPORT_HEADER, 0, 4)).then("dynset", &[(1, OPENED_SET), (3, &be(UPDATE)), (4, &REGISTER)]);
+        let remember = syn
+            .load(TRANSPORT_HEADER, 0, 4)
+            .then("dynset", &[(1, OPENED_SET), (3, &be(UPDATE)), (4, &REGISTER)]);
         let table = Table {
             socket: Requester::open(NETLINK_NETFILTER)?,
         };
@@ -398,7 +399,9 @@ impl Table {
             let age = MEMORY.saturating_sub(number(find(element, 5)?)?);
             Some(((u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])), age))
         };
-        let messages = (self.socket).dump(&request(GET_ELEMENTS, libc::NLM_F_DUMP, &[(1, TABLE), (2, OPENED_SET)]))?;
+        let messages = self
+            .socket
+            .dump(&request(GET_ELEMENTS, libc::NLM_F_DUMP, &[(1, TABLE), (2, OPENED_SET)]))?;
         let lists = messages
             .iter()
             .filter_map(|message| find(message.get(HEADER_BYTES + 4..)?, 3));

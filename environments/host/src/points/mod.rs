@@ -184,7 +184,10 @@ impl Points {
     pub fn verify(&self, fault: u32) -> Result<String, String> {
         let state = self.lock();
         let armed = state.armed.get(&fault).ok_or("the point is not armed")?;
-        Ok((armed.reached.as_ref()).map_or(Proof::POINT_NOT_REACHED.into(), |call| format!("reached {call}")))
+        Ok(armed
+            .reached
+            .as_ref()
+            .map_or(Proof::POINT_NOT_REACHED.into(), |call| format!("reached {call}")))
     }
 
     pub fn disarm(&self, fault: u32) -> String {
@@ -224,7 +227,10 @@ impl State {
                 .is_none_or(|end| wildcard::matches(&format!("*{end}"), path) || *end == subjects.name(path)),
             Subject::Port(port) => point.port.is_none_or(|wanted| wanted == *port),
         };
-        let (fault, armed) = (self.armed.iter_mut()).find(|(_, armed)| is_open(armed) && is_selected(&armed.point))?;
+        let (fault, armed) = self
+            .armed
+            .iter_mut()
+            .find(|(_, armed)| is_open(armed) && is_selected(&armed.point))?;
         armed.matches += 1;
         if armed.matches < armed.point.nth.map_or(1, u32::from) {
             return None;
@@ -248,7 +254,8 @@ fn await_stop(thread: i32) {
     let deadline = Instant::now() + CALL_PATIENCE;
     let runs = || {
         let stat = read_proc(format!("/proc/{thread}/task/{thread}/stat")).unwrap_or_default();
-        (stat.rsplit_once(") ")).is_some_and(|(_, rest)| !rest.starts_with(['T', 't', 'Z', 'X']))
+        stat.rsplit_once(") ")
+            .is_some_and(|(_, rest)| !rest.starts_with(['T', 't', 'Z', 'X']))
     };
     while runs() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(1));

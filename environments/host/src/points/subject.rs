@@ -56,7 +56,11 @@ impl Subjects {
         } else if call.is(Call::Accept) {
             let socket = descriptor()?;
             let inode = socket.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?;
-            let listed = || (["tcp", "tcp6"].iter()).find_map(|table| local_port(call.thread, table, inode));
+            let listed = || {
+                ["tcp", "tcp6"]
+                    .iter()
+                    .find_map(|table| local_port(call.thread, table, inode))
+            };
             let port = self.ports.get(inode).copied().or_else(listed)?;
             if self.ports.len() < MAX_KNOWN_PORTS {
                 self.ports.insert(inode.to_string(), port);

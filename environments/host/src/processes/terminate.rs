@@ -24,7 +24,10 @@ pub(super) fn terminate(
     let deadline = Instant::now() + patience;
     let has_proc = members.can_list_processes();
     // A traced process also stops at its system calls, and would then take the signal at once.
-    let is_traced = (members.running.iter()).any(|it| it.pid == pid && !it.stopped && members.pacer(it.host).is_some());
+    let is_traced = members
+        .running
+        .iter()
+        .any(|it| it.pid == pid && !it.stopped && members.pacer(it.host).is_some());
     let awaits_report =
         || is_traced && threads(pid).0 > 0 && !reported(pid, WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT);
     while has_proc && (threads(pid).1 > 0 || awaits_report()) && Instant::now() < deadline {

@@ -304,7 +304,11 @@ impl Init {
         match injection {
             Action::Block { links } => self.verify(&links.to_vec(), |_| Ok(ExpectedLinkState::Blocked)),
             Action::Shape { links, shape } => {
-                let faults = (self.cluster()?.switch.link_faults(&links.to_vec())).map_err(|e| e.to_string())?;
+                let faults = self
+                    .cluster()?
+                    .switch
+                    .link_faults(&links.to_vec())
+                    .map_err(|e| e.to_string())?;
                 let check = |link: &Link| match faults[link].1 {
                     found if found == *shape => Ok(Proof::new(link, "the traffic shape is unchanged")),
                     found => Err(format!("{link}: the traffic shape has changed to {found:?}")),

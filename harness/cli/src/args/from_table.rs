@@ -17,7 +17,9 @@ impl EnvironmentArgs {
 
     /// Writes the values of the flags to the plan.
     pub fn apply_to_plan(&self, plan: &mut Plan) -> Result<(), String> {
-        (self.0.iter()).try_for_each(|(flag, values)| flag.apply_to_plan(values, plan))
+        self.0
+            .iter()
+            .try_for_each(|(flag, values)| flag.apply_to_plan(values, plan))
     }
 }
 
@@ -95,9 +97,10 @@ fn arg_of(flag: &Flag) -> Arg {
     let arg = Arg::new(flag.name).long(flag.name).help(flag.help);
     match flag.values {
         FlagValueKind::SingleValue(placeholder) | FlagValueKind::Number(placeholder) => arg.value_name(placeholder),
-        FlagValueKind::List(placeholder) => {
-            (arg.value_name(placeholder).value_delimiter(',')).action(ArgAction::Append)
-        }
+        FlagValueKind::List(placeholder) => arg
+            .value_name(placeholder)
+            .value_delimiter(',')
+            .action(ArgAction::Append),
         FlagValueKind::Repeated(placeholder) => arg.value_name(placeholder).action(ArgAction::Append),
         FlagValueKind::Fixed(_) => arg.action(ArgAction::SetTrue),
     }

@@ -35,7 +35,9 @@ fn tolerant(command: Command, list_flags: &mut BTreeSet<String>) -> Command {
             arg.ignore_case(has_value)
         }
     };
-    (command.mut_args(change)).mut_subcommands(|subcommand| tolerant(subcommand, list_flags))
+    command
+        .mut_args(change)
+        .mut_subcommands(|subcommand| tolerant(subcommand, list_flags))
 }
 
 /// Joins `--faults kill, pause`, with or without quotes, to `--faults kill,pause`.

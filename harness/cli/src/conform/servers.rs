@@ -75,7 +75,10 @@ impl Servers {
         for host in &hosts {
             let dir = &site.host_locations[&host.name].dir;
             std::fs::create_dir(dir).map_err(failed)?;
-            (uploads.for_role(host.role).try_for_each(|file| file.write(dir, false))).map_err(failed)?;
+            uploads
+                .for_role(host.role)
+                .try_for_each(|file| file.write(dir, false))
+                .map_err(failed)?;
         }
         let deployment = Deployment::new(plan.clone(), &site);
         let candidate = deployment.first_candidate_process();

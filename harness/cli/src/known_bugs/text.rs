@@ -14,7 +14,7 @@ fn kind(entry: &Entry) -> String {
 
 pub fn format_list(entries: &[&Entry]) -> String {
     let row = |entry: &&Entry| {
-        let fixed = (entry.fixed.as_ref()).map_or(String::new(), |it| it.version.clone());
+        let fixed = entry.fixed.as_ref().map_or(String::new(), |it| it.version.clone());
         vec![entry.name.clone(), kind(entry), entry.affected.version.clone(), fixed]
     };
     format_terminal_table(&["entry", "kind", "affected", "fixed"], entries.iter().map(row))

@@ -194,7 +194,10 @@ fn track_record() -> String {
 fn bug_section(entry: &Entry) -> String {
     let [promise, source] = [&entry.promise, &entry.source].map(|text| escape(text.as_ref().unwrap()));
     let [fault, result] = [&entry.fault, &entry.result].map(|text| escape(text));
-    let report = (entry.report.as_ref()).map_or(String::new(), |url| format!("- Report: <{url}>\n"));
+    let report = entry
+        .report
+        .as_ref()
+        .map_or(String::new(), |url| format!("- Report: <{url}>\n"));
     format!(
         "### {}\n\n- Fault: {fault}\n- Result: {result}\n- Promise: {promise} ({source})\n{report}\n",
         entry.name

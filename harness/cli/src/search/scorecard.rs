@@ -196,7 +196,9 @@ pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path, i
     for (index, cause) in card.causes.iter().enumerate() {
         let is_main = index == 0 || (index < MAX_CAUSES && cause.kind == CauseKind::Mistake);
         let mut cause = cause.clone();
-        (cause.sequence).take_if(|own| card.causes[..index].iter().any(|it| it.sequence.as_ref() == Some(own)));
+        cause
+            .sequence
+            .take_if(|own| card.causes[..index].iter().any(|it| it.sequence.as_ref() == Some(own)));
         text += &format_cause(card, &cause, is_verbose || is_main);
     }
     for (index, doubt) in card.doubts.iter().enumerate() {

@@ -124,7 +124,11 @@ fn the_anomaly_of_an_added_checker_is_found_shrunk_and_reported() {
 fn an_added_protocol_needs_a_free_name_and_the_simulator() {
     let bench = Bench::new();
     let mut harness = Harness::new(bench.store()).with_binary(PROGRAM);
-    let mut register = |name| (harness.registry).register_protocol(name, ProtocolDefinition { ..DEFINITION });
+    let mut register = |name| {
+        harness
+            .registry
+            .register_protocol(name, ProtocolDefinition { ..DEFINITION })
+    };
     let results = ["mine", "mine", "etcd", "../up", ""].map(|name| register(name).is_ok());
     assert_eq!(results, [true, false, false, false, false]);
     assert_eq!(harness.run(&plan("mine")).unwrap().validity(), Validity::Valid);
@@ -154,10 +158,10 @@ fn a_matrix_has_the_added_entries_and_only_their_program_continues_it() {
     let bench = Bench::new();
     let mut harness = Harness::new(bench.store());
     harness.registry.register_checker(OneElection).unwrap();
-    (harness
+    harness
         .registry
-        .register_protocol("mine", ProtocolDefinition { ..DEFINITION }))
-    .unwrap();
+        .register_protocol("mine", ProtocolDefinition { ..DEFINITION })
+        .unwrap();
     let options = MatrixOptions {
         env: Some(Environment::Sim),
         faults: vec!["kill".into()],

@@ -7,7 +7,9 @@ use serde_json::Value;
 
 /// Returns the name and the result of `check` for each recorded run whose name `selects` accepts.
 fn judged(selects: impl Fn(&[&str]) -> bool) -> Vec<(&'static str, &'static Value)> {
-    let own = (RESULTS.iter()).filter_map(|(name, result)| Some((name.strip_prefix("mistakes.")?, result)));
+    let own = RESULTS
+        .iter()
+        .filter_map(|(name, result)| Some((name.strip_prefix("mistakes.")?, result)));
     let runs: Vec<_> = own
         .filter(|(name, _)| selects(&name.split('.').collect::<Vec<_>>()))
         .collect();

@@ -121,7 +121,8 @@ fn each_history_has_its_accepted_result() {
         let new: Vec<_> = new.iter().map(String::as_str).collect();
         file += &format!("{name}{SEPARATOR}{}\n{notes}\n", new.join(SEPARATOR));
         let only_in = |own: &[&str], other: &[&str], sign: char| {
-            (own.iter().filter(|it| !other.contains(it)))
+            own.iter()
+                .filter(|it| !other.contains(it))
                 .map(|it| format!("  {sign} {it}\n"))
                 .collect::<String>()
         };

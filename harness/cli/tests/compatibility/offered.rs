@@ -49,7 +49,9 @@ fn commands_and_flags_remain(release: &Release) {
 /// Lists the path and the type of each value, for example `.verdicts[].checker: string`.
 fn key_paths(prefix: &str, value: &Value, found: &mut Vec<String>) {
     match value {
-        Value::Object(map) => (map.iter()).for_each(|(key, v)| key_paths(&format!("{prefix}.{key}"), v, found)),
+        Value::Object(map) => map
+            .iter()
+            .for_each(|(key, v)| key_paths(&format!("{prefix}.{key}"), v, found)),
         Value::Array(list) => list.iter().for_each(|v| key_paths(&format!("{prefix}[]"), v, found)),
         Value::String(_) => found.push(format!("{prefix}: string")),
         Value::Number(_) => found.push(format!("{prefix}: number")),
@@ -206,7 +208,12 @@ fn plans_and_seeds_give_the_same_faults(release: &Release) {
         .into_iter()
         .collect();
     for seed in [1, 7, 4_294_967_295_u64] {
-        lines.extend((release.drawn.iter()).map(|flags| format!("{flags} --seed {seed}").trim().to_string()));
+        lines.extend(
+            release
+                .drawn
+                .iter()
+                .map(|flags| format!("{flags} --seed {seed}").trim().to_string()),
+        );
     }
     let bench = release.bench();
     let mut found = Vec::new();

@@ -117,7 +117,9 @@ impl Release {
                 .map(|(_, right)| *right)
         };
         let is_recording = self.is_being_recorded();
-        let expected = (recorded.lines()).map(|line| correction(line).filter(|_| !is_recording).unwrap_or(line));
+        let expected = recorded
+            .lines()
+            .map(|line| correction(line).filter(|_| !is_recording).unwrap_or(line));
         let lost = expected
             .filter(|line| !facts.contains(*line))
             .into_iter()

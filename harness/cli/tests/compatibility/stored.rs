@@ -113,7 +113,11 @@ fn search_finds_its_corpus_and_keeps_it(release: &Release) {
 
 /// Returns the name of the newest JSON file in `folder`.
 fn newest_result(folder: &Path) -> String {
-    let names = (folder.read_dir().unwrap().flatten()).map(|entry| entry.file_name().into_string().unwrap());
+    let names = folder
+        .read_dir()
+        .unwrap()
+        .flatten()
+        .map(|entry| entry.file_name().into_string().unwrap());
     names.filter(|name| name.ends_with(".json")).max().unwrap()
 }
 

@@ -154,7 +154,10 @@ impl Drop for Cluster {
 
 /// Returns the kind and the first proof of each injection or verification.
 fn proofs(history: &History, is_wanted: fn(&Body) -> bool) -> Vec<(FaultKind, String)> {
-    let events = (history.events.iter()).filter(|event| event.kind == Kind::Ok && is_wanted(&event.body));
+    let events = history
+        .events
+        .iter()
+        .filter(|event| event.kind == Kind::Ok && is_wanted(&event.body));
     events
         .filter_map(|event| match &event.body {
             Body::Fault(step) | Body::Verify(step) | Body::Heal(step) => {

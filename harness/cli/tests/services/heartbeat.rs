@@ -46,8 +46,11 @@ fn assert_proven(signal: &str, claims: bool, checkers: &[&str]) {
     for checker in checkers {
         assert_eq!(verdict(&verdicts, checker)["validity"], "invalid", "{checker}: {plan}");
     }
-    let fault_free =
-        (bench.history("candidate").events.into_iter()).filter(|it| (20.0..32.0).contains(&it.time.as_secs_f64()));
+    let fault_free = bench
+        .history("candidate")
+        .events
+        .into_iter()
+        .filter(|it| (20.0..32.0).contains(&it.time.as_secs_f64()));
     let requests = fault_free.filter(|it| it.kind == Kind::Invoke && matches!(it.body, Body::Observe { .. }));
     assert!(requests.count() < 30, "{plan}");
 }

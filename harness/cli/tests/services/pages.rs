@@ -126,7 +126,9 @@ fn the_first_screen_has_the_drawing_and_the_account_of_the_cause() {
             "{run}: {drawing}"
         );
         let account = visible_text(&mut browser, "#first-anomaly .account");
-        let rest = (parts.iter()).try_fold(account.as_str(), |rest, part| Some(rest.split_once(part)?.1));
+        let rest = parts
+            .iter()
+            .try_fold(account.as_str(), |rest, part| Some(rest.split_once(part)?.1));
         assert!(rest.is_some(), "{run} lacks {parts:?}: {account}");
         assert_eq!(browser.eval(COVERED_LABELS), json!([]), "{run}");
         check_links_of_steps(&mut browser, run);

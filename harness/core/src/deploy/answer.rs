@@ -40,7 +40,10 @@ impl Answer {
         } else if !self.headers.iter().all(is_header) {
             Some("has an invalid header: use letters, digits and '-' in its name, and one line as its value")
         } else {
-            (self.headers.keys().any(frames)).then_some("sets the length of its body: remove this header")
+            self.headers
+                .keys()
+                .any(frames)
+                .then_some("sets the length of its body: remove this header")
         }
     }
 }

@@ -22,7 +22,9 @@ impl KeyList {
             KeyList::Count(count) => (count.get(), &[][..]),
             KeyList::Names(names) => (0, &names[..]),
         };
-        ((0..count).map(|number| number.to_string())).chain(names.iter().map(Scalar::to_string))
+        (0..count)
+            .map(|number| number.to_string())
+            .chain(names.iter().map(Scalar::to_string))
     }
 }
 

@@ -200,7 +200,9 @@ impl Effects {
     /// Returns the host that runs the command, or `None` if `hosts` contains no such host.
     pub fn host(&self, hosts: &[HostSpec]) -> Option<Name> {
         let names = hosts.iter().filter(|host| host.role != HostRole::Storage);
-        (names.map(|host| host.name)).find(|name| self.on.as_ref().is_none_or(|on| on == name.as_str()))
+        names
+            .map(|host| host.name)
+            .find(|name| self.on.as_ref().is_none_or(|on| on == name.as_str()))
     }
 }
 

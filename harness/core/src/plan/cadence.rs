@@ -43,7 +43,8 @@ impl Plan {
     /// at most a sixtieth of the failure timeout.
     pub fn polling_factor(&self) -> u32 {
         let by_timeout = |timeout: Nanos| u32::try_from(timeout.0 / MIN_TIMEOUT.0).unwrap_or(u32::MAX);
-        (self.observed_pacing()).map_or(1, |it| by_timeout(it.timeout).min(it.top / 2).clamp(1, 10))
+        self.observed_pacing()
+            .map_or(1, |it| by_timeout(it.timeout).min(it.top / 2).clamp(1, 10))
     }
 
     /// Returns the factor by which observers and witnesses wait longer for a server, whose work does not get faster.

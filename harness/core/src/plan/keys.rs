@@ -338,7 +338,9 @@ impl<'de> Deserialize<'de> for Plan {
             .system
             .as_ref()
             .ok_or_else(|| de::Error::missing_field("system"))?;
-        let environment = (written.environment).ok_or_else(|| de::Error::missing_field("environment"))?;
+        let environment = written
+            .environment
+            .ok_or_else(|| de::Error::missing_field("environment"))?;
         Ok(written.over(Plan::new("", environment)))
     }
 }

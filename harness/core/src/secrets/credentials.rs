@@ -115,7 +115,9 @@ pub(super) fn find(text: &str) -> Vec<Credential> {
             (!found[0].contains("<secret")).then_some(credential)
         })
     });
-    let by_name = (PARAMETER.captures_iter(text)).filter_map(|found| parameter(text, &found));
+    let by_name = PARAMETER
+        .captures_iter(text)
+        .filter_map(|found| parameter(text, &found));
     let is_literal = |credential: &Credential| {
         let value = &text[credential.range.clone()];
         !value.is_empty() && !value.contains("<secret") && !NO_LITERAL.is_match(value)

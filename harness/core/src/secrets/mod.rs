@@ -45,7 +45,9 @@ pub fn is_secret_name(name: &str) -> bool {
 /// Returns the names and values of the secret variables in a plan.
 pub fn plan_secrets_mut(plan: &mut Plan) -> impl Iterator<Item = (&String, &mut String)> {
     let variables = plan.deploy.programs_mut().flat_map(|program| &mut program.env);
-    (variables.chain(&mut plan.compose.env)).filter(|(name, _)| is_secret_name(name))
+    variables
+        .chain(&mut plan.compose.env)
+        .filter(|(name, _)| is_secret_name(name))
 }
 
 /// Secret values that must be masked in the output of programs.

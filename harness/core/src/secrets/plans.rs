@@ -286,7 +286,7 @@ impl PlanSecrets {
 
     /// Returns the variables with which the masked plan runs as the plan does.
     pub fn variables(&self) -> BTreeMap<String, String> {
-        let named = (self.names.iter()).map(|(secret, name)| (name.clone(), secret.clone()));
+        let named = self.names.iter().map(|(secret, name)| (name.clone(), secret.clone()));
         named.chain(self.of_variables.clone()).collect()
     }
 
@@ -296,7 +296,10 @@ impl PlanSecrets {
             return text.to_string();
         }
         let credentials = credentials::find(text).into_iter().map(|found| found.range);
-        let distinct = (self.distinct.iter()).flat_map(|secret| text.match_indices(secret.as_str()));
+        let distinct = self
+            .distinct
+            .iter()
+            .flat_map(|secret| text.match_indices(secret.as_str()));
         let places = credentials.chain(distinct.map(|(at, secret)| at..at + secret.len()));
         let secrets = places.filter_map(|range| Some((range.clone(), self.names.get(&text[range])?.as_str())));
         let mut found: Vec<_> = placeholders(text).chain(secrets).collect();

@@ -43,7 +43,9 @@ impl RunStartInput<'_> {
     /// versions are included.
     fn requirements(&self) -> Requirements {
         let mut all = self.system.requirements(self.plan);
-        let mut upgraded: Vec<_> = (self.upgraded_plan().iter())
+        let mut upgraded: Vec<_> = self
+            .upgraded_plan()
+            .iter()
             .flat_map(|plan| self.system.requirements(plan).programs)
             .collect();
         upgraded.retain(|program| !all.programs.contains(program));
@@ -55,7 +57,8 @@ impl RunStartInput<'_> {
         let plan = self.plan;
         let timeout = self.header.failure_timeout();
         let speed = plan.speed.filter(|_| plan.shape().gains_by_speed());
-        (speed.and_then(|speed| speed.pacing(timeout)))
+        speed
+            .and_then(|speed| speed.pacing(timeout))
             .filter(|it| plan.placement().allows_speed() || !it.is_auto)
             .or(plan.deploy.schedule.as_ref().map(|_| Pacing::real(timeout)))
     }
@@ -72,7 +75,7 @@ impl RunStartInput<'_> {
         let is_survey = deploy.judged_signal().is_some_and(|it| it.survey) && !self.plan.placement().is_attached();
         let has_patterns = !deploy.write_patterns().is_empty() || deploy.begin_pattern().is_some();
         let has_taps = is_survey || has_patterns || self.plan.records_steps();
-        let hosts = (self.header.hosts.iter()).filter(|host| host.role == role && has_taps);
+        let hosts = self.header.hosts.iter().filter(|host| host.role == role && has_taps);
         hosts.map(|host| host.name).collect()
     }
 
@@ -94,7 +97,12 @@ impl RunStartInput<'_> {
         self.uploads.send(&self.header.hosts, hosts.as_ref())?;
         let mut problems = Vec::new();
         // A rejecting partition uses the mechanism of connection faults.
-        let rejecting = (self.plan.script.iter().any(|fault| fault.reject)).then_some(FaultKind::Connection);
+        let rejecting = self
+            .plan
+            .script
+            .iter()
+            .any(|fault| fault.reject)
+            .then_some(FaultKind::Connection);
         let recording = (!self.plan.hosts.record_calls.is_empty()).then_some(FaultKind::Point);
         let checks_attached = self.plan.check_standbys == Some(true) && self.plan.compose.attach.is_some();
         let killing = checks_attached.then_some(FaultKind::Kill);
@@ -125,7 +133,9 @@ impl RunStartInput<'_> {
             )));
         }
         let processes = |plan: &Plan| {
-            let specs = (self.system).process_specs(plan, self.header.seed, hosts.cluster_layout());
+            let specs = self
+                .system
+                .process_specs(plan, self.header.seed, hosts.cluster_layout());
             fault_inputs::with_point_calls(plan, specs)
         };
         let options = StartOptions {
@@ -143,7 +153,8 @@ impl RunStartInput<'_> {
             is_attached: self.plan.placement().is_attached(),
         };
         // The hosts of the clients have the role of candidates too.
-        (taps.hosts).retain(|host| processes.iter().any(|it| it.host == *host && it.is_under_test));
+        taps.hosts
+            .retain(|host| processes.iter().any(|it| it.host == *host && it.is_under_test));
         tracing::debug!(waits_for = "the start of the processes", "versions: {versions:?}");
         let dates = crate::plans::schedule::dates(&self.plan.deploy).map_err(Error::usage_error)?;
         let start = dates.as_ref().map(|it| it.start);
@@ -247,7 +258,10 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Error> {
     let started = launch.deploy(Arc::new(cluster), &requirements)?;
     if launch.pcap {
         let start = Nanos::from(std::time::UNIX_EPOCH.elapsed().unwrap_or_default()) - started.world.now();
-        (launch.dir.write(PCAP_START_TIME_FILE, &start.0.to_string())).map_err(Error::harness_error)?;
+        launch
+            .dir
+            .write(PCAP_START_TIME_FILE, &start.0.to_string())
+            .map_err(Error::harness_error)?;
     }
     Ok(started)
 }

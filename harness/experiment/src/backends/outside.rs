@@ -58,7 +58,10 @@ pub(super) fn prepare(
             content,
             executable: false,
         };
-        (hosts.iter().try_for_each(|host| backend.write_file(*host, &file))).map_err(failure)?;
+        hosts
+            .iter()
+            .try_for_each(|host| backend.write_file(*host, &file))
+            .map_err(failure)?;
     }
     for process in processes.iter_mut().filter(|it| hosts.contains(&it.host)) {
         let folder = backend.cluster_layout().host_locations[&process.host]

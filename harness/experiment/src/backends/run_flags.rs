@@ -205,7 +205,12 @@ fn parse_list<T: FromStr<Err = String>>(text: &str, key: &mut Option<Vec<T>>) ->
 }
 
 fn parse_count(text: &str, key: &mut Option<u32>) -> Result<(), String> {
-    *key = Some((text.parse().ok().filter(|count| *count > 0)).ok_or("expected a whole number of at least 1")?);
+    *key = Some(
+        text.parse()
+            .ok()
+            .filter(|count| *count > 0)
+            .ok_or("expected a whole number of at least 1")?,
+    );
     Ok(())
 }
 

@@ -108,7 +108,11 @@ impl Registry {
     /// Returns all systems. The built-in systems are first.
     pub fn systems(&self) -> Vec<Box<dyn System>> {
         let mut all = splitbrain_systems::all_systems();
-        all.extend((self.protocols.iter()).map(|kind| Box::new(BuiltinProtocolSystem(*kind)) as Box<dyn System>));
+        all.extend(
+            self.protocols
+                .iter()
+                .map(|kind| Box::new(BuiltinProtocolSystem(*kind)) as Box<dyn System>),
+        );
         all.extend(self.systems.iter().map(|(_, create)| create()));
         all
     }
@@ -161,7 +165,10 @@ impl Registry {
     pub(crate) fn validate_checker_name(&self, name: &str) -> Result<(), Error> {
         let names = self.checker_names();
         let unknown = || format!("unknown checker '{name}': expected one of {}", names.join(", "));
-        (names.contains(&name).then_some(())).ok_or_else(|| Error::usage_error(unknown()))
+        names
+            .contains(&name)
+            .then_some(())
+            .ok_or_else(|| Error::usage_error(unknown()))
     }
 }
 

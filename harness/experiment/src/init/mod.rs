@@ -80,7 +80,10 @@ impl Discovery {
         if let Some(Judgement { summary, .. }) = best.verdict.as_ref().filter(|_| !best.is_complete())
             && let Some(mut other) = fallbacks.into_iter().map(judge).find(Discovery::is_complete)
         {
-            (other.finding.notes).push(format!("The plan of a better choice would prove nothing: {summary}."));
+            other
+                .finding
+                .notes
+                .push(format!("The plan of a better choice would prove nothing: {summary}."));
             other.finding.question = best.finding.question;
             best = other;
         }
@@ -91,7 +94,9 @@ impl Discovery {
     fn with_verdict(mut self, draft: &Plan, fault_free: Option<&[Event]>) -> Discovery {
         let text = self.plan_text(draft, Path::new(""));
         let Finding { proven, hosts, .. } = &self.finding;
-        self.verdict = (proven.first().zip(fault_free))
+        self.verdict = proven
+            .first()
+            .zip(fault_free)
             .and_then(|(found, fault_free)| verdict::judge(&text, found, hosts, fault_free));
         if let Some(verdict) = self.verdict.as_ref().filter(|it| it.validity == Validity::Invalid) {
             let what = format!("{}, without any fault", verdict.summary);
@@ -153,7 +158,12 @@ impl Discovery {
     /// Returns the time to live of the lock, if the failovers agree with it.
     fn lease(&self) -> Option<Nanos> {
         let best = self.signal()?;
-        let fits = |ttl: &Nanos| (self.finding.failovers.iter()).all(|it| it.time * 2 < *ttl * 3 + Nanos::secs(1));
+        let fits = |ttl: &Nanos| {
+            self.finding
+                .failovers
+                .iter()
+                .all(|it| it.time * 2 < *ttl * 3 + Nanos::secs(1))
+        };
         best.lock.as_ref()?.ttl.filter(|ttl| !best.is_released && fits(ttl))
     }
 
@@ -233,7 +243,10 @@ impl Harness {
         }
         for discovery in &mut discoveries {
             discovery.outside.clone_from(&runs.outside);
-            (discovery.answers.iter_mut()).for_each(|(_, answer)| answer.outside.clone_from(&runs.outside));
+            discovery
+                .answers
+                .iter_mut()
+                .for_each(|(_, answer)| answer.outside.clone_from(&runs.outside));
         }
         for discovery in discoveries.iter_mut().filter(|it| !it.is_complete()) {
             discovery.logs = runs.logs();

@@ -13,7 +13,11 @@ pub(super) fn of_survey(draft: &Plan) -> Option<Vec<String>> {
     // A draft gets its environment only when its run is prepared.
     let is_attached = draft.compose.attach.is_some() || draft.kubernetes.selector.is_some() || draft.deploy.has_units();
     let is_possible = !is_attached && draft.obstacle_to_stand_in().is_none() && draft.compose.share.networks.is_empty();
-    (draft.deploy.outside.clone()).or_else(|| is_possible.then(|| vec![ALL_NAMES.into()]))
+    draft
+        .deploy
+        .outside
+        .clone()
+        .or_else(|| is_possible.then(|| vec![ALL_NAMES.into()]))
 }
 
 /// Returns the names that the hosts have asked for. A name with a masked secret becomes a pattern.

@@ -119,7 +119,10 @@ pub(super) fn survey(draft: &Plan) -> Plan {
     elector(&mut deploy, !has_candidates(draft), are_all_alike).observe = Some(Observe {
         survey: true,
         log: drafted(draft).log,
-        probes: (draft.deploy.programs()).find_map(|program| program.observe.as_ref()?.probes.clone()),
+        probes: draft
+            .deploy
+            .programs()
+            .find_map(|program| program.observe.as_ref()?.probes.clone()),
         ..Observe::default()
     });
     deploy.effects = None;

@@ -103,7 +103,9 @@ fn check_ending(run: &Run) -> Result<(), Error> {
 fn reason(mut inquiry: Inquiry, events: &Receiver<Event>, steps: &Sender<Step>) -> Inquiry {
     let mut next = Instant::now();
     while let Ok(first) = events.recv() {
-        (std::iter::once(first).chain(events.try_iter())).for_each(|event| inquiry.apply_event(&event));
+        std::iter::once(first)
+            .chain(events.try_iter())
+            .for_each(|event| inquiry.apply_event(&event));
         let start = Instant::now();
         if start < next {
             continue;

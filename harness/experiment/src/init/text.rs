@@ -201,11 +201,19 @@ impl Discovery {
                 _ => format!("A calm period, a termination, a kill and a partition have proven {name}."),
             });
             let one_lock = best.lock.iter().filter(|lock| lock.keys.len() == 1);
-            lines.extend((one_lock.flat_map(|lock| &lock.keys)).map(|key| format!("It follows the lock '{key}'.")));
+            lines.extend(
+                one_lock
+                    .flat_map(|lock| &lock.keys)
+                    .map(|key| format!("It follows the lock '{key}'.")),
+            );
             let untested = finding.other_locks.iter().take(MAX_DROPPED);
             lines.extend(untested.map(|key| format!("No line was found for the further lock '{key}'.")));
             lines.extend(finding.bug.iter().map(|bug| format!("Seen already: {}.", bug.what)));
-            lines.extend((others.first()).map(|it| format!("A second source agrees: {}.", it.describe())));
+            lines.extend(
+                others
+                    .first()
+                    .map(|it| format!("A second source agrees: {}.", it.describe())),
+            );
         }
         if table.contains_key("work") && !finding.has_selected_work {
             lines.push("Only leaders logged the line `work`. Remove this key if other replicas may log it too.".into());
@@ -242,7 +250,12 @@ impl Discovery {
                 false => "No line about a step-down was found. If there is one, set the key `deposed`.",
             }));
         }
-        lines.extend((finding.refusal.iter()).map(|why| format!("To judge the data, add [deploy.client]: {why}.")));
+        lines.extend(
+            finding
+                .refusal
+                .iter()
+                .map(|why| format!("To judge the data, add [deploy.client]: {why}.")),
+        );
         lines
     }
 
@@ -269,7 +282,12 @@ impl Discovery {
                     .map(|(key, value)| format!("  {key} = {value}")),
             );
         }
-        lines.extend((finding.refusal.iter()).map(|why| format!("{why}. Write its URL in [deploy.client].")));
+        lines.extend(
+            finding
+                .refusal
+                .iter()
+                .map(|why| format!("{why}. Write its URL in [deploy.client].")),
+        );
         lines.extend(finding.unread.iter().map(|why| format!("Some {why}.")));
         lines.push(
             "Name a piece of a line or a request with --work, --job or --elected, or write the keys yourself.".into(),

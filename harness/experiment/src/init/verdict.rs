@@ -110,7 +110,11 @@ fn decode(text: &str, hosts: &[Name]) -> Result<Header, String> {
     let system = Registry::new().system_of(&plan).map_err(|it| it.to_string())?;
     let mut header = create_history_header(&plan, 0, system.as_ref());
     header.hosts.truncate(hosts.len());
-    (header.hosts.iter_mut().zip(hosts)).for_each(|(host, name)| host.name = *name);
+    header
+        .hosts
+        .iter_mut()
+        .zip(hosts)
+        .for_each(|(host, name)| host.name = *name);
     Ok(Header { plan, ..header })
 }
 
@@ -128,7 +132,10 @@ fn summarize(verdicts: &[Verdict], has_claims: bool) -> (Validity, String) {
     ]
     .into_iter();
     let counts = |it: &&Verdict| it.validity != Validity::Unknown || patterns.contains(&it.checker.as_str());
-    let found = (names.chain(claims).chain([SIGNALS])).flat_map(|name| verdicts.iter().find(|it| it.checker == name));
+    let found = names
+        .chain(claims)
+        .chain([SIGNALS])
+        .flat_map(|name| verdicts.iter().find(|it| it.checker == name));
     // A pattern that matches nothing explains the other doubts.
     let order = |it: &&Verdict| (it.validity, it.validity == Validity::Unknown && it.checker == SIGNALS);
     let Some(worst) = found.filter(counts).rev().max_by_key(order) else {

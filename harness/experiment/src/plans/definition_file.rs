@@ -42,7 +42,8 @@ pub(crate) fn system_of(plan: &Plan) -> Result<Option<DefinedSystem>, Error> {
              [definition] and [deploy]",
             definition.name
         ))),
-        Some(definition) => (DefinedSystem::new(definition, &plan.deploy).map(Some))
+        Some(definition) => DefinedSystem::new(definition, &plan.deploy)
+            .map(Some)
             .map_err(|why| Error::usage_error(format!("invalid definition in the plan: {why}"))),
         None if is_path(&name) => read(&name).map(Some),
         None => {

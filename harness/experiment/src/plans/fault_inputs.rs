@@ -110,7 +110,9 @@ pub fn obstacle_to_points(placement: Placement) -> Option<&'static str> {
 /// Returns why a run cannot check that each candidate takes over, or `None` if it can.
 pub fn obstacle_to_standby_check(plan: &Plan, system: &dyn System) -> Option<&'static str> {
     let hosts = system.hosts(plan);
-    let has_candidates = (hosts.iter()).any(|host| host.role == HostRole::Candidate && host.accepts_operations);
+    let has_candidates = hosts
+        .iter()
+        .any(|host| host.role == HostRole::Candidate && host.accepts_operations);
     if !has_candidates || hosts.iter().all(|host| host.role != HostRole::Server) {
         Some("it kills all candidates but one, so it needs candidates with separate servers")
     } else if !plan.shape().is_single() {

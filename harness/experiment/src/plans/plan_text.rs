@@ -165,7 +165,9 @@ fn split_at_commas(value: &mut Value) {
     let mut list = DeArray::new();
     for item in items {
         match item.get_ref().as_str() {
-            Some(text) => (text.split(',').map(str::trim))
+            Some(text) => text
+                .split(',')
+                .map(str::trim)
                 .for_each(|part| list.push(Spanned::new(item.span(), DeValue::String(part.to_string().into())))),
             None => list.push(item),
         }

@@ -61,7 +61,11 @@ impl WrittenPlan {
     /// # Errors
     /// Returns an error if the random faults have settings, and nothing at the same or a later place selects kinds.
     pub fn with_kinds(self) -> Result<Plan, Error> {
-        let last = (self.layers.iter().map(|layer| &layer.faults)).rfind(|faults| **faults != WrittenFaults::default());
+        let last = self
+            .layers
+            .iter()
+            .map(|layer| &layer.faults)
+            .rfind(|faults| **faults != WrittenFaults::default());
         match self.plan.faults.kinds.is_empty() && last.is_some_and(|faults| faults.kinds.is_none()) {
             true => Err(Error::usage_error(MISSING_KINDS)),
             false => Ok(self.plan),

@@ -81,7 +81,11 @@ fn limits(header: &Header) -> Limits {
         .guarantee_time_bound(Guarantee::Recovery)
         .unwrap_or(DEFAULT_RECOVERY);
     let default = Limits::new(header.plan.time_limit, recovery);
-    let needs_requests = (header.plan.fault_kinds().iter()).any(|kind| kind.needed_operation().is_some());
+    let needs_requests = header
+        .plan
+        .fault_kinds()
+        .iter()
+        .any(|kind| kind.needed_operation().is_some());
     let is_reconfigured = needs_requests || header.plan.upgrade_to.is_some();
     Limits {
         checks_standbys: header.plan.check_standbys == Some(true),

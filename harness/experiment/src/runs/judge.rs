@@ -186,7 +186,9 @@ impl Run {
     /// Returns the failure of the harness or of a host that occurred after the start of the run.
     pub fn error(&self) -> Option<Error> {
         let misreading = self.misreading_of_schedule();
-        let failure = (self.failure()).filter(|_| misreading.is_some() || !self.has_seen_no_signal());
+        let failure = self
+            .failure()
+            .filter(|_| misreading.is_some() || !self.has_seen_no_signal());
         let mut lines = failure.map_or(Vec::new(), |why| self.explain_failure(why));
         // A wrong pattern has the same effect, and the error hides the verdicts.
         let signals = self
@@ -248,7 +250,10 @@ impl Run {
                 )
         };
         header.plan.deploy.judged_signal().is_some()
-            && (header.hosts.iter()).all(|host| !host.accepts_operations || is_ready(host.name))
+            && header
+                .hosts
+                .iter()
+                .all(|host| !host.accepts_operations || is_ready(host.name))
             && !events.iter().any(has_other_cause)
     }
 
@@ -274,7 +279,11 @@ impl Run {
                 "if the program is meant to end, as a migration tool is, set shape = \"once\" in [deploy]".into(),
             );
         }
-        lines.extend((self.dir.iter()).map(|dir| format!("process logs: {}", dir.join("logs").display())));
+        lines.extend(
+            self.dir
+                .iter()
+                .map(|dir| format!("process logs: {}", dir.join("logs").display())),
+        );
         let plan = &self.history.header.plan;
         let platform = backend_for_environment(plan.environment).platform;
         let is_isolated =

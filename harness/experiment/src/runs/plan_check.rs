@@ -191,7 +191,8 @@ fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result
     }
     for kind in plan.fault_kinds() {
         let is_able = |system: &dyn System| {
-            (kind.needed_operation()).is_none_or(|operation| system.manifest().operations.contains(&operation))
+            kind.needed_operation()
+                .is_none_or(|operation| system.manifest().operations.contains(&operation))
         };
         if !is_able(system) {
             let mut systems = registry.systems();
@@ -242,7 +243,10 @@ fn check_stonith(plan: &Plan, system: &dyn System) -> Result<(), String> {
         "--stonith needs the workload leadership, sequence or jobs"
     } else if resets && backend_for_environment(plan.environment).platform != Platform::Machine {
         "--reset-command needs --env ssh or vagrant"
-    } else if let Some(kind) = (plan.fault_kinds().into_iter()).find(|kind| resets && !host_support(*kind).with_resets)
+    } else if let Some(kind) = plan
+        .fault_kinds()
+        .into_iter()
+        .find(|kind| resets && !host_support(*kind).with_resets)
     {
         &format!(
             "a reset would end {0} faults: remove the fault {0} or --reset-command",

@@ -95,7 +95,10 @@ impl Harness {
     /// # Errors
     /// Returns [`ErrorKind::NoAnomaly`] if there is nothing to shrink.
     pub fn shrink(&self, path: &Path, options: &ShrinkOptions) -> Result<ShrunkSchedule, Error> {
-        (options.checker.iter()).try_for_each(|name| self.registry.validate_checker_name(name))?;
+        options
+            .checker
+            .iter()
+            .try_for_each(|name| self.registry.validate_checker_name(name))?;
         let stored = path.is_dir().then_some(path);
         let mut plan = plan_file::read(&stored.map_or(path.into(), |dir| dir.join("plan.toml")))?;
         crate::runs::replay::restore_recorded_faults(&mut plan, path)?;
@@ -152,7 +155,10 @@ impl Harness {
             if runs.was_interrupted() {
                 return Error::interrupted();
             }
-            let of = (options.checker.as_ref()).map_or(String::new(), |checker| format!(" of {checker}"));
+            let of = options
+                .checker
+                .as_ref()
+                .map_or(String::new(), |checker| format!(" of {checker}"));
             let path = path.display();
             let message =
                 format!("{path} shows no anomaly{of}: use a run or a seed with an anomaly, see `splitbrain search`");
@@ -228,7 +234,8 @@ pub fn shrink_and_save(
         .map_err(Error::harness_error)?;
     if report.is_some() {
         // The report of a minimal schedule does not suggest to shrink it.
-        (dir.write("report.html", &example.html_report())).map_err(Error::harness_error)?;
+        dir.write("report.html", &example.html_report())
+            .map_err(Error::harness_error)?;
     }
     let fault = |(n, fault): (usize, &_)| MinimalFault {
         description: ToString::to_string(fault),

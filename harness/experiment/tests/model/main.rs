@@ -125,8 +125,14 @@ impl Tally {
     }
 
     fn merge(mut self, other: Tally) -> Tally {
-        (other.lines.into_iter()).for_each(|(line, seeds)| self.lines.entry(line).or_default().extend(seeds));
-        (other.breaches.into_iter()).for_each(|(kind, all)| self.breaches.entry(kind).or_default().extend(all));
+        other
+            .lines
+            .into_iter()
+            .for_each(|(line, seeds)| self.lines.entry(line).or_default().extend(seeds));
+        other
+            .breaches
+            .into_iter()
+            .for_each(|(kind, all)| self.breaches.entry(kind).or_default().extend(all));
         self
     }
 }
@@ -149,7 +155,9 @@ fn explain(oracle: Oracle, run: &Run, said: &Judgement) {
             println!("  {:?} from {:#} to {:#}: {}", it.severity, it.from, it.to, it.title);
         }
     }
-    (said.causes.iter()).for_each(|cause| println!("cause {}: {}", cause.name, cause.evidence));
+    said.causes
+        .iter()
+        .for_each(|cause| println!("cause {}: {}", cause.name, cause.evidence));
     let evidence = format!("{:?}", case.evidence).replace(|c: char| !c.is_alphabetic(), "");
     let file = format!("{}/model-{}-{evidence}.jsonl", env!("CARGO_TARGET_TMPDIR"), case.seed);
     std::fs::write(&file, run.history()).unwrap();
@@ -177,7 +185,9 @@ fn verdicts_agree_with_the_truth() {
         let workers: Vec<_> = blocks
             .map(|seeds| scope.spawn(move || Tally::of(seeds, explains)))
             .collect();
-        (workers.into_iter()).fold(Tally::default(), |all, worker| all.merge(worker.join().unwrap()))
+        workers
+            .into_iter()
+            .fold(Tally::default(), |all, worker| all.merge(worker.join().unwrap()))
     });
     for (line, seeds) in &tally.lines {
         println!("{:7} {line}, such as {:?}", seeds.len(), &seeds[..seeds.len().min(4)]);

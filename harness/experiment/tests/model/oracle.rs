@@ -191,7 +191,9 @@ impl Oracle<'_> {
             && self.seats().any(|(key, leader)| {
                 let holds = |state: &State| state.leading[key] & state.working[key] & state.running & leader != 0;
                 let spans = self.truth.spans(|state| state.is_server_down && holds(state));
-                (spans.iter()).any(|span| lasts(span) && holds(&self.truth.before(span.from - LAG - self.case.pace)))
+                spans
+                    .iter()
+                    .any(|span| lasts(span) && holds(&self.truth.before(span.from - LAG - self.case.pace)))
             })
     }
 

@@ -96,7 +96,10 @@ fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
             FinalAgreement => has_rivals() || is_vacant(|state| state.leading),
             Recovery => is_vacant(|state| state.leading) || is_vacant(|state| state.working),
             ExactlyOnce => has_repetition,
-            OrderedEffects => (truth.work.windows(2)).any(|it| it[0].host != it[1].host && it[1].token <= it[0].token),
+            OrderedEffects => truth
+                .work
+                .windows(2)
+                .any(|it| it[0].host != it[1].host && it[1].token <= it[0].token),
             _ => false,
         }
 }

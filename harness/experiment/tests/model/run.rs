@@ -119,7 +119,10 @@ impl Run {
         })?;
         let mut header = self.header.clone();
         let mut events = self.events.clone();
-        (header.plan.script).retain(|fault| fault.cut().is_none_or(|links| links.len() > 1));
+        header
+            .plan
+            .script
+            .retain(|fault| fault.cut().is_none_or(|links| links.len() > 1));
         events.retain(|event| match &event.body {
             Body::Fault(step) | Body::Verify(step) | Body::Heal(step) => step.fault != unrelated,
             _ => true,

@@ -197,7 +197,9 @@ impl Cluster {
             _ if !host.has_booted => agenda.after(Nanos::millis(50), step),
             Step::Program(_) if host.has_exited => {}
             Step::Program(input) => host.program.handle(input, agenda),
-            Step::Observer(input) => (host.observer).handle(input, (!host.has_exited).then_some(&host.program), agenda),
+            Step::Observer(input) => host
+                .observer
+                .handle(input, (!host.has_exited).then_some(&host.program), agenda),
             Step::Server(input) => self.server.handle(input, agenda),
         }
     }
@@ -269,7 +271,10 @@ impl Cluster {
     }
 
     fn set_links(&mut self, links: &LinkSet, set: impl Fn(&mut Link)) {
-        (links.to_vec().iter()).for_each(|link| set(&mut self.links[number(link.src)][number(link.dst)]));
+        links
+            .to_vec()
+            .iter()
+            .for_each(|link| set(&mut self.links[number(link.src)][number(link.dst)]));
     }
 
     fn act(&mut self, action: &Action) -> Vec<Proof> {

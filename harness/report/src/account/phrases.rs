@@ -154,7 +154,10 @@ fn impaired(impairment: &Impairment, hosts: &[Name]) -> Option<String> {
                 FileDamage::FlipBit => "had one bit flipped",
                 FileDamage::OldCopy => "was replaced by an older copy",
             };
-            let file = (corruption.file.as_ref()).map_or("a file".into(), |file| format!("the file {file}"));
+            let file = corruption
+                .file
+                .as_ref()
+                .map_or("a file".into(), |file| format!("the file {file}"));
             format!("{were} killed, and {file} {damage}.")
         }
         Impairment::Command(commands) => format!("A command injected a fault on {list}: {}", commands.inject),

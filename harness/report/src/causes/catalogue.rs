@@ -150,7 +150,10 @@ impl Catalogue {
 
     /// Returns the first rule that needs nothing but `fact`, and its cause.
     pub fn identified_by(&self, fact: Fact) -> Option<(&Cause, &Rule)> {
-        let mut rules = (self.causes.iter()).flat_map(|cause| cause.rules.iter().map(move |rule| (cause, rule)));
+        let mut rules = self
+            .causes
+            .iter()
+            .flat_map(|cause| cause.rules.iter().map(move |rule| (cause, rule)));
         rules.find(|(_, rule)| rule.shows == fact && rule.needs.is_empty())
     }
 }
@@ -208,7 +211,10 @@ impl Cause {
 /// Returns the name of each library that remedies know, and a regular expression for its use in a file. A run uses
 /// the library if the versions of its header have this name.
 pub fn library_patterns() -> impl Iterator<Item = (&'static str, &'static str)> {
-    (CATALOGUE.libraries.iter()).filter_map(|(name, library)| Some((name.as_str(), library.pattern.as_deref()?)))
+    CATALOGUE
+        .libraries
+        .iter()
+        .filter_map(|(name, library)| Some((name.as_str(), library.pattern.as_deref()?)))
 }
 
 /// Returns the names of all causes.

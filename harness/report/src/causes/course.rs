@@ -376,7 +376,11 @@ impl<'a> Course<'a> {
                 .collect::<String>()
         };
         let kind = |name: &Name| (stem(name), self.plan.deploy.server_kind_of(*name));
-        let has_peer = |host: &Name| (self.servers.iter()).any(|it| !hosts.contains(it) && kind(it) == kind(host));
+        let has_peer = |host: &Name| {
+            self.servers
+                .iter()
+                .any(|it| !hosts.contains(it) && kind(it) == kind(host))
+        };
         hosts.len() * 2 < self.servers.len() && hosts.iter().all(has_peer)
     }
 }

@@ -28,7 +28,11 @@ fn was_watched(course: &Course, from: Nanos, to: Nanos) -> bool {
         .filter(|(server, _)| has_grants(server));
     witnesses.all(|(_, witness)| {
         let lasts = |n: usize| witness.losses.get(n).is_none_or(|loss| loss.time >= to);
-        (witness.contacts.iter().enumerate()).any(|(n, reports)| reports[0].time <= from && lasts(n))
+        witness
+            .contacts
+            .iter()
+            .enumerate()
+            .any(|(n, reports)| reports[0].time <= from && lasts(n))
     })
 }
 
@@ -148,7 +152,9 @@ pub(super) fn of_loss(course: &Course, old: &Reign, new: &Reign) -> Option<Clue>
     let since = fault.to.max(grant.from().time);
     let is_due = since + holds(course).filter_map(period).min()? + SLACK < at.time;
     let own = holds(course).filter(|hold| hold.holder.is_none_or(|it| it == old.host));
-    let has_renewed = (own.flat_map(|hold| renewals(hold.grant))).any(|time| fault.to < time && time <= at.time);
+    let has_renewed = own
+        .flat_map(|hold| renewals(hold.grant))
+        .any(|time| fault.to < time && time <= at.time);
     let clue = clue(Fact::RenewalsEnded).lasting(at.time - since);
     (is_due && !has_renewed).then(|| clue.about(&fault.description))
 }
@@ -170,7 +176,9 @@ pub(super) fn was_free(course: &Course, time: Nanos) -> bool {
 /// Returns `true` if an undisturbed holder had released the lock before `time`, and it was taken again later. A program
 /// that takes its lock for each run of a task leaves it free on purpose.
 pub(super) fn is_between_runs(course: &Course, time: Nanos) -> bool {
-    let last = (holds(course).filter(|hold| began(hold.grant) < time)).max_by_key(|hold| began(hold.grant));
+    let last = holds(course)
+        .filter(|hold| began(hold.grant) < time)
+        .max_by_key(|hold| began(hold.grant));
     let is_released = |hold: &Hold| match (hold.grant.end(), hold.holder) {
         (Some((at, end)), Some(holder)) => {
             end.change == LockChange::Released && course.hits(holder, began(hold.grant), at.time).is_empty()

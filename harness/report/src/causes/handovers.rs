@@ -4,7 +4,11 @@ use super::course::{Course, Effect, Fault, Reign, SLACK};
 
 pub(super) fn clues(course: &Course) -> Vec<Clue> {
     let mut clues = Vec::new();
-    for reign in (course.reigns.iter()).filter(|_| course.has_lock() && course.shape.holders() == 1) {
+    for reign in course
+        .reigns
+        .iter()
+        .filter(|_| course.has_lock() && course.shape.holders() == 1)
+    {
         let mut hits = course.hits(reign.host, reign.from, reign.ended);
         hits.retain(|(_, fault)| fault.to > reign.from);
         if let [(effect, fault)] = hits[..] {

@@ -101,7 +101,10 @@ pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
 }
 
 fn goes_with_limit(fact: Fact) -> bool {
-    (CATALOGUE.causes.iter()).any(|it| it.kind == CauseKind::Limit && it.covers(fact))
+    CATALOGUE
+        .causes
+        .iter()
+        .any(|it| it.kind == CauseKind::Limit && it.covers(fact))
         || CATALOGUE.ambiguity(fact).is_some_and(|it| it.follows_limit)
 }
 

@@ -76,13 +76,16 @@ impl Reading {
             return Reading::default();
         }
         let findings = group_anomalies(&run.header.promises, run.verdicts);
-        let (of_locks, mut others): (Vec<&NumberedAnomaly>, Vec<_>) = (findings.iter().flat_map(|it| it.anomalies()))
-            .partition(|it| {
+        let (of_locks, mut others): (Vec<&NumberedAnomaly>, Vec<_>) =
+            findings.iter().flat_map(|it| it.anomalies()).partition(|it| {
                 use Guarantee::{BoundedExpiry, LockExpiry, LockOwner};
                 matches!(it.guarantee(), LockOwner | LockExpiry | BoundedExpiry)
             });
         // A pattern that misses the step-down makes each old leader seem to go on.
-        let doubts_claims = (run.verdicts.iter()).any(|it| it.checker == SIGNALS && it.validity == Validity::Unknown);
+        let doubts_claims = run
+            .verdicts
+            .iter()
+            .any(|it| it.checker == SIGNALS && it.validity == Validity::Unknown);
         others.retain(|it| {
             !doubts_claims
                 || !matches!(
@@ -108,7 +111,11 @@ impl Reading {
         };
         // What follows from a blamed step needs no further cause.
         let blamed = anomalies.iter().find_map(|it| Some((*it, steps::clue(&course, it)?)));
-        let sequence = (blamed.iter().map(|(anomaly, _)| anomaly).chain(&anomalies).next())
+        let sequence = blamed
+            .iter()
+            .map(|(anomaly, _)| anomaly)
+            .chain(&anomalies)
+            .next()
             .and_then(|anomaly| Sequence::of(&course, anomaly));
         let is_later = |it: &Anomaly| {
             blamed
@@ -196,7 +203,9 @@ pub fn of_run(run: &Run) -> Explanation {
     }
     let reading = Reading::of(run);
     let mut found = diagnose(&[("", &reading)]);
-    found.sequence = (reading.sequence).filter(|_| found.causes.iter().all(|cause| cause.sequence.is_none()));
+    found.sequence = reading
+        .sequence
+        .filter(|_| found.causes.iter().all(|cause| cause.sequence.is_none()));
     found.causes.retain(|cause| cause.kind != CauseKind::Advice);
     found.causes.iter_mut().for_each(|cause| cause.rows.clear());
     found.doubts.iter_mut().for_each(|doubt| doubt.rows.clear());

@@ -132,7 +132,10 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
     };
     if let Some((_, fault)) = active().find(is_cut_off) {
         // An old leader that starts during the fault may also have resumed its role.
-        let has_led = (course.reigns.iter()).any(|it| it.host == claim.host && it.from < claim.from);
+        let has_led = course
+            .reigns
+            .iter()
+            .any(|it| it.host == claim.host && it.from < claim.from);
         if has_led && course.start_of(claim.host, claim.from) + SLACK * 2 > claim.from {
             return None;
         }
@@ -233,7 +236,10 @@ fn may_have_lapsed(course: &Course, reign: &Reign, time: Nanos) -> bool {
 
 /// Explains too many holders of a semaphore, if a fault has hit exactly one of those that the newest one found.
 fn of_holders(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let mut own = (course.reigns.iter()).filter(|it| anomaly.hosts.contains(&it.host) && anomaly.from <= it.ended);
+    let mut own = course
+        .reigns
+        .iter()
+        .filter(|it| anomaly.hosts.contains(&it.host) && anomaly.from <= it.ended);
     let new = own.clone().rfind(|it| it.from <= anomaly.from + SLACK)?;
     let is_hit = |it: &&Reign| !course.hits(it.host, new.from - course.notice(), new.from).is_empty();
     let old = own.find(is_hit)?;

@@ -46,17 +46,29 @@ fn stall_before(course: &Course, job: &Job, other: &Job) -> Option<Nanos> {
     let hits = course.hits(job.host, course.start_of(job.host, job.from), job.from);
     let (_, cut) = hits.into_iter().rfind(|(effect, _)| *effect == Effect::Silence)?;
     let wait = cut.from + SLACK..job.from - course.share(20);
-    let has_asked = |job: &Job| (course.steps.get(&job.host)).map(|own| own.iter().any(|it| wait.contains(&it.sent)));
+    let has_asked = |job: &Job| {
+        course
+            .steps
+            .get(&job.host)
+            .map(|own| own.iter().any(|it| wait.contains(&it.sent)))
+    };
     let is_stalled = cut.duration() >= course.lease && !has_asked(job)? && has_asked(other)?;
     is_stalled.then(|| job.from - cut.from)
 }
 
 /// Returns the time at which a trial has paused the worker of `job` inside its lock, before the first line of the job.
 fn frozen_in_lock(course: &Course, job: &Job) -> Option<Nanos> {
-    let pauses = (course.caught_steps.0.values()).filter(|catch| catch.fault.then == Some(FaultKind::Pause));
+    let pauses = course
+        .caught_steps
+        .0
+        .values()
+        .filter(|catch| catch.fault.then == Some(FaultKind::Pause));
     let mut caught = pauses.filter_map(|catch| catch.caught.as_ref());
     let (_, at, _) = caught.find(|(host, at, _)| *host == job.host && at.time < job.from)?;
-    let is_next = !(course.jobs.iter()).any(|it| it.host == job.host && (at.time..job.from).contains(&it.from));
+    let is_next = !course
+        .jobs
+        .iter()
+        .any(|it| it.host == job.host && (at.time..job.from).contains(&it.from));
     is_next.then_some(at.time)
 }
 
@@ -68,10 +80,13 @@ fn deleted_claim(course: &Course, first: &Job, second: &Job) -> Option<Nanos> {
         let is_near = (job.from - SLACK..=job.from).contains(&it.sent);
         is_near && it.object() == key && it.command().starts_with("SET") && it.may_change()
     };
-    let mut ends =
-        (own.iter()).filter(|it| it.command() == "DEL" && (first.from - SLACK..second.from).contains(&it.sent));
+    let mut ends = own
+        .iter()
+        .filter(|it| it.command() == "DEL" && (first.from - SLACK..second.from).contains(&it.sent));
     let lasted = ends.find_map(|end| {
-        let begin = (own.iter()).rfind(|it| it.sent < end.sent && is_claim(it, first, end.object()))?;
+        let begin = own
+            .iter()
+            .rfind(|it| it.sent < end.sent && is_claim(it, first, end.object()))?;
         let next = other.iter().rfind(|it| is_claim(it, second, end.object()))?;
         (end.ended < next.sent).then(|| end.sent - begin.sent)
     });
@@ -95,7 +110,7 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     }
     let gap = second.from - first.from;
     let hits = course.hits(first.host, first.from, second.from);
-    let fact = (of_clocks(course, first, second, &hits)).or_else(|| match hits.is_empty() {
+    let fact = of_clocks(course, first, second, &hits).or_else(|| match hits.is_empty() {
         true => undisturbed(course, first, second),
         // A write does not show when its job began or ended.
         false if course.shape.starting_write().is_some() => Some(Fact::JobWrittenTwice),
@@ -137,7 +152,12 @@ fn of_clocks(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fault
     if first.host == second.host || !hits.iter().all(is_clock) {
         return None;
     }
-    let active = || (course.faults.iter()).filter(|fault| fault.from <= second.from && first.from <= fault.to);
+    let active = || {
+        course
+            .faults
+            .iter()
+            .filter(|fault| fault.from <= second.from && first.from <= fault.to)
+    };
     let offset = |job: &Job| {
         let own = active().filter_map(|fault| match &fault.action {
             Action::Clock { hosts, skew } if hosts.contains(&job.host) => Some(skew.offset.0),
@@ -214,7 +234,9 @@ fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
         neighbours.into_iter().all(|job| job.is_some_and(ran_once))
     };
     // A job that has been repeated before has another flaw, which can also explain this.
-    let is_new = !(course.jobs.iter())
+    let is_new = !course
+        .jobs
+        .iter()
         .any(|job| job.key == first.key && !course.is_at_once(job.from, first.from) && job.from < first.from);
     first.host != second.host
         && is_new
@@ -225,8 +247,12 @@ fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
 
 /// While a fault keeps a replica away or changes its time, even a job without any lock can run once.
 fn repeats_most_without_fault(course: &Course) -> bool {
-    let is_fault_free =
-        |job: &&Job| (course.faults.iter()).all(|fault| job.from < fault.from || fault.to + SLACK < job.from);
+    let is_fault_free = |job: &&Job| {
+        course
+            .faults
+            .iter()
+            .all(|fault| job.from < fault.from || fault.to + SLACK < job.from)
+    };
     repeats_most(course.jobs.iter().filter(is_fault_free))
 }
 
@@ -304,7 +330,8 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
 
 fn repeats_most<'a>(jobs: impl IntoIterator<Item = &'a Job>) -> bool {
     let mut hosts = BTreeMap::<&str, Vec<_>>::new();
-    (jobs.into_iter()).for_each(|job| hosts.entry(&job.key).or_default().push(job.host));
+    jobs.into_iter()
+        .for_each(|job| hosts.entry(&job.key).or_default().push(job.host));
     let repeated = hosts.values().filter(|own| own.iter().any(|host| *host != own[0]));
     repeated.count() * 2 > hosts.len()
 }

@@ -15,7 +15,11 @@ fn brief(course: &Course, host: Name, other: Name, (from, to): (Nanos, Nanos)) -
         _ => return None,
     };
     let noticed = since + course.notice();
-    let goes_on = (course.work.get(&host)?.iter()).any(|at| (noticed..noticed + course.notice()).contains(at));
+    let goes_on = course
+        .work
+        .get(&host)?
+        .iter()
+        .any(|at| (noticed..noticed + course.notice()).contains(at));
     let clue = Clue::new(fact, host).beside(other, to - since).lasting(to - since);
     (!goes_on).then(|| clue.about(&fault.description))
 }
@@ -82,7 +86,9 @@ pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let [old, new] = &sides;
     let pairs = [(old, new), (new, old)];
     if anomaly.severity == Severity::Hazard {
-        return (pairs.iter()).find_map(|(own, other)| brief(course, own.host, other.host, (anomaly.from, anomaly.to)));
+        return pairs
+            .iter()
+            .find_map(|(own, other)| brief(course, own.host, other.host, (anomaly.from, anomaly.to)));
     }
     let fact = match course.is_fault_free_until(anomaly.from) {
         true => Fact::TwoWithoutFault,
@@ -97,5 +103,7 @@ pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
             .find_map(|(own, other)| in_shutdown(course, own.host, other.host, anomaly))
     };
     let time = course.double_work().unwrap_or(anomaly.to - anomaly.from);
-    (of_grants.or_else(of_shutdown)).or(Some(Clue::new(fact, old.host).beside(new.host, time)))
+    of_grants
+        .or_else(of_shutdown)
+        .or(Some(Clue::new(fact, old.host).beside(new.host, time)))
 }

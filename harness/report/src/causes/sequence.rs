@@ -144,7 +144,10 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
 
 /// Returns the begins and the ends of turns among the evidence of `anomaly`.
 fn turns(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
-    let events = (anomaly.evidence.iter()).filter_map(|index| course.run.events.get(*index as usize));
+    let events = anomaly
+        .evidence
+        .iter()
+        .filter_map(|index| course.run.events.get(*index as usize));
     let message = |event: &Event| {
         let host = event.body.host()?;
         let (time, text, answer) = match &event.body {
@@ -214,7 +217,10 @@ impl Sequence {
         messages
             .iter_mut()
             .for_each(|it| it.seconds = (it.seconds * 100.0).round() / 100.0);
-        (messages.iter().any(|it| !it.answer.is_empty())).then_some(Sequence(messages))
+        messages
+            .iter()
+            .any(|it| !it.answer.is_empty())
+            .then_some(Sequence(messages))
     }
 
     /// Returns the replicas. The servers are drawn after the first one.

@@ -41,8 +41,14 @@ fn origin<'a>(course: &'a Course, job: &Job) -> Option<(&'a Job, &'a Job)> {
 }
 
 fn restart(course: &Course, start: &str, first: &Job, second: &Job) -> Option<Clue> {
-    let again = (course.jobs.iter()).rfind(|job| job.key == start && job.from <= second.from)?;
-    let mut between = (course.faults.iter()).filter(|it| (first.from..again.from).contains(&it.from));
+    let again = course
+        .jobs
+        .iter()
+        .rfind(|job| job.key == start && job.from <= second.from)?;
+    let mut between = course
+        .faults
+        .iter()
+        .filter(|it| (first.from..again.from).contains(&it.from));
     let is_replica = |host: Name| course.candidates().any(|it| it == host);
     let kill = between
         .find(|it| matches!(&it.action, Action::Kill { hosts, .. } if !hosts.iter().copied().any(is_replica)))?;

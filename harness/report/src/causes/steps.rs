@@ -42,12 +42,18 @@ fn is_contested(course: &Course, request: &StepEvent) -> bool {
 /// Returns the change that has followed such a request at an earlier time.
 fn missing_change<'a>(course: &'a Course, request: &StepEvent) -> Option<&'a StepEvent> {
     let pairs = course.steps.values().flat_map(|own| own.windows(2));
-    (pairs.filter(|pair| pair[0].step == request.step)).find_map(|pair| second_change(pair, course.share(5)))
+    pairs
+        .filter(|pair| pair[0].step == request.step)
+        .find_map(|pair| second_change(pair, course.share(5)))
 }
 
 /// Returns `None` for an anomaly that no disturbance explains.
 pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    (course.caught_steps.0.values()).find_map(|catch| of_catch(course, catch, anomaly))
+    course
+        .caught_steps
+        .0
+        .values()
+        .find_map(|catch| of_catch(course, catch, anomaly))
 }
 
 fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clue> {
@@ -72,7 +78,11 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     };
     let is_ended = catch.fault.stop().is_some_and(|kind| kind != FaultKind::Pause);
     // Such a lock stays, whatever its holder assumes.
-    let has_lasting_lock = (course.locks.iter().flat_map(|lock| &lock.holds)).any(|it| it.grant.events[0].1.permanent);
+    let has_lasting_lock = course
+        .locks
+        .iter()
+        .flat_map(|lock| &lock.holds)
+        .any(|it| it.grant.events[0].1.permanent);
     let before = predecessor(course, *host, request);
     let lacks_release = has_lasting_lock && before.is_none_or(|it| it.object() != request.object());
     let is_in_lock = is_ended && (catch.fault.then.is_some() || course.shape.is_once() || lacks_release);

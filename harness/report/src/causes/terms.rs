@@ -91,9 +91,10 @@ impl Terms {
                 None => format!("Renew at least every {}", share(20)),
             },
             "work" => self.work.as_ref().map_or("the work".into(), quoted),
-            "deposed" => {
-                (self.deposed.as_ref()).map_or("it".into(), |it| format!("'{}'", truncate_text(it, MAX_QUOTE)))
-            }
+            "deposed" => self
+                .deposed
+                .as_ref()
+                .map_or("it".into(), |it| format!("'{}'", truncate_text(it, MAX_QUOTE))),
             "host" => clue?.host.to_string(),
             "other" => clue?.other.map_or("another replica".into(), |other| other.to_string()),
             "time" => seconds(clue?.time),

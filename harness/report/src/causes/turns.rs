@@ -20,7 +20,11 @@ fn long_delay<'a>(course: &'a Course, host: Name, anomaly: &Anomaly) -> Option<(
 pub(super) fn of_early_turn(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let period = course.plan.deploy.period?;
     if anomaly.severity == Severity::Hazard {
-        let turns = (course.jobs.iter().map(|job| &job.from)).chain(course.work.values().flatten());
+        let turns = course
+            .jobs
+            .iter()
+            .map(|job| &job.from)
+            .chain(course.work.values().flatten());
         let before = turns.filter(|at| **at + Nanos(period.0 / 2) < anomaly.from).max()?;
         let pause = Some(anomaly.from - *before).filter(|it| *it * 2 > period * 3)?;
         return Some(Clue::new(Fact::TurnFollowedLateOne, *anomaly.hosts.first()?).lasting(pause));

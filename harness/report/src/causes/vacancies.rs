@@ -13,7 +13,8 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let removal = removal(course, anomaly);
     let time = removal.map_or(anomaly.to, |(_, fault)| anomaly.to.min(fault.to));
     let of_witness = || {
-        (grants::idle_holder(course, time).or_else(|| grants::silent_session(course, time)))
+        grants::idle_holder(course, time)
+            .or_else(|| grants::silent_session(course, time))
             .or_else(|| free_lock(course, anomaly, time, removal.is_some()))
     };
     let is_idle = anomaly.guarantee.family() == Guarantee::Progress && grants::is_between_runs(course, time);
@@ -93,7 +94,9 @@ fn is_left_over(course: &Course, time: Nanos) -> bool {
     let last = course.reigns.iter().rfind(|reign| reign.from < time);
     // The check of the standbys kills a leader whose end the history does not have.
     let last = last.filter(|last| last.ended + SLACK < time);
-    (grants::lasting_hold(course, time).zip(last)).is_some_and(|(hold, last)| hold.grant.from().time <= last.ended)
+    grants::lasting_hold(course, time)
+        .zip(last)
+        .is_some_and(|(hold, last)| hold.grant.from().time <= last.ended)
 }
 
 /// Returns a clue if the lock was free, and a host that ran and reached the servers did not take it.
@@ -143,7 +146,9 @@ fn stays_out(course: &Course, host: Name, time: Nanos) -> Option<Clue> {
         return Some(Clue::new(Fact::StayedOutAfterLoss, host).lasting(time - last.ended));
     }
     let hits = course.hits(host, course.start_of(host, time), time);
-    let (_, fault) = (hits.iter()).find(|(effect, _)| matches!(effect, Effect::Silence | Effect::Errors))?;
+    let (_, fault) = hits
+        .iter()
+        .find(|(effect, _)| matches!(effect, Effect::Silence | Effect::Errors))?;
     Some(Clue::new(Fact::StayedOutAfterErrors, host).about(&fault.description))
 }
 
@@ -182,7 +187,8 @@ fn without_jobs(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
             let start = course.start_of(host, anomaly.to);
             fault.from < start && start.max(fault.from + course.lease) + course.notice() <= anomaly.to
         };
-        let mut killed = (course.candidates())
+        let mut killed = course
+            .candidates()
             .filter(|host| matches!(course.effect(fault, *host), Some(Effect::Killed | Effect::Terminated)));
         last.from < fault.from && killed.any(is_back)
     };

@@ -64,7 +64,10 @@ fn loser(course: &Course, anomaly: &Anomaly) -> Option<Name> {
     if let Some(Body::Insert { host, .. }) = first.map(|event| &event.body) {
         return Some(*host);
     }
-    let mut leaders = (course.reigns.iter()).filter(|it| it.from <= anomaly.from && anomaly.from <= it.ended);
+    let mut leaders = course
+        .reigns
+        .iter()
+        .filter(|it| it.from <= anomaly.from && anomaly.from <= it.ended);
     let leader = leaders.next().filter(|_| leaders.next().is_none())?;
     Some(leader.host).filter(|host| anomaly.hosts.contains(host))
 }
@@ -101,7 +104,8 @@ pub(super) fn of_loss(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
             Some(clue(Fact::WroteBesideSuccessor, fault).beside(new.host, to - from.max(new.from)))
         }
         // A system that promises these writes may lose them in many other ways.
-        (None, _) => (isolation.or(own(Effect::Killed).filter(|_| anomaly.severity == Severity::Hazard)))
+        (None, _) => isolation
+            .or(own(Effect::Killed).filter(|_| anomaly.severity == Severity::Hazard))
             .map(|fault| clue(Fact::LostUnreplicated, fault)),
         _ => None,
     }

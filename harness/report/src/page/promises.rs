@@ -24,7 +24,7 @@ enum Found {
 fn found(verdicts: &[Verdict], guarantee: Guarantee, promised: bool) -> Found {
     let seen = |severity| {
         let breaches = |v: &Verdict| {
-            let own = (v.anomalies.iter()).filter(|a| a.guarantee == guarantee);
+            let own = v.anomalies.iter().filter(|a| a.guarantee == guarantee);
             own.filter(|a| a.severity == severity).count() as u64
         };
         let n = verdicts.iter().map(breaches).sum();

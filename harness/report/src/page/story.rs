@@ -33,7 +33,10 @@ pub fn story_html(run: &Run, partitions: &Partitions, finding: &Finding, account
         .promises
         .iter()
         .find(|promise| finding.first.guarantee() == promise.guarantee);
-    let graphs = (account.faults.iter()).filter_map(|fault| Some((fault, partitions.graph(fault.fault_number)?)));
+    let graphs = account
+        .faults
+        .iter()
+        .filter_map(|fault| Some((fault, partitions.graph(fault.fault_number)?)));
     let hidden = account.hosts.len().saturating_sub(MAX_HOSTS);
     let drawing = drawing(run, finding, account);
     let key = drawing.key();

@@ -289,12 +289,17 @@ impl Scorecard {
 
     /// Returns the rows of a cause. The first one has its evidence.
     pub fn rows_of<'a>(&'a self, cause: &'a Diagnosis) -> impl Iterator<Item = &'a Row> {
-        (cause.rows.iter()).filter_map(|name| self.rows.iter().find(|row| row.scenario == *name))
+        cause
+            .rows
+            .iter()
+            .filter_map(|name| self.rows.iter().find(|row| row.scenario == *name))
     }
 
     /// Returns the mistakes and the limits that explain a row.
     pub fn causes_of<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = &'a Diagnosis> {
-        (self.causes.iter()).filter(|cause| cause.kind != CauseKind::Advice && cause.rows.contains(&row.scenario))
+        self.causes
+            .iter()
+            .filter(|cause| cause.kind != CauseKind::Advice && cause.rows.contains(&row.scenario))
     }
 
     /// Returns the rows with a finding that no cause explains. The worst one is first.

@@ -106,7 +106,9 @@ impl StepGrid {
     pub fn cells(&self) -> (Vec<&str>, Vec<Vec<String>>) {
         let (columns, rows) = self.layout();
         let text = |cell: &Option<&StepTrial>| cell.map_or("", |it| it.result.name()).to_string();
-        let rows = (rows.into_iter()).map(|(place, cells)| [place].into_iter().chain(cells.iter().map(text)).collect());
+        let rows = rows
+            .into_iter()
+            .map(|(place, cells)| [place].into_iter().chain(cells.iter().map(text)).collect());
         (["step"].into_iter().chain(columns).collect(), rows.collect())
     }
 

@@ -182,7 +182,10 @@ fn a_million_operations_and_200_mb_of_logs_fit() {
         data["load"]
     );
     let anomalies = made.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
-    let faults = (made.events.iter()).filter(|event| matches!(event.body, Body::Fault(_) | Body::Heal(_)));
+    let faults = made
+        .events
+        .iter()
+        .filter(|event| matches!(event.body, Body::Fault(_) | Body::Heal(_)));
     let times = anomalies.flat_map(|anomaly| [anomaly.from, anomaly.to]);
     let times: Vec<_> = times.chain(faults.map(|event| event.time)).collect();
     let is_near = |n: &u64| {

@@ -104,7 +104,11 @@ impl Loop<'_> {
                     self.active_faults
                         .insert(fault, (pending.fault_step.clone(), time + VERIFY_INTERVAL));
                     // A program can exit before the signal is confirmed.
-                    (pending.fault_step.targets.iter()).for_each(|host| self.verify_termination_of(*host, time));
+                    pending
+                        .fault_step
+                        .targets
+                        .iter()
+                        .for_each(|host| self.verify_termination_of(*host, time));
                 }
                 pending.fault_step.proofs = proofs;
                 let killed = pending.fault_step.action.killed_hosts().to_vec();

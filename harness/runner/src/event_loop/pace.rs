@@ -94,7 +94,10 @@ impl Loop<'_> {
         let has_started = self.phase() > RunPhase::Setup
             || ((self.has_first_leader() || now > REAL_START) && self.state.hosts_not_ready().is_empty());
         // At speed, a short job would be over before the fault that waits for its start.
-        let awaits_job = (self.input.nemesis).awaits_job_at(now + REACTION * u64::from(pace.pacing.top));
+        let awaits_job = self
+            .input
+            .nemesis
+            .awaits_job_at(now + REACTION * u64::from(pace.pacing.top));
         let awaits_command = time.is_some() && (self.input.workload.awaits_command() || self.requests.is_checking(now));
         let soon = REACTION * u64::from(pace.pacing.top);
         let awaits_tick = self.calendar.as_ref().is_some_and(|it| it.needs_real_speed(now, soon));

@@ -108,7 +108,10 @@ impl Loop<'_> {
             .as_mut()
             .is_some_and(|phase_extender| phase_extender.prolongs_phase(now));
         self.is_prolonged |= self.pace.as_mut().is_some_and(|pace| pace.prolongs_setup(now));
-        self.is_prolonged |= (self.revocations.as_mut()).is_some_and(|it| it.prolongs_setup(now, &self.state.view));
+        self.is_prolonged |= self
+            .revocations
+            .as_mut()
+            .is_some_and(|it| it.prolongs_setup(now, &self.state.view));
         self.is_prolonged = self.is_prolonged || self.calendar.as_mut().is_some_and(|it| it.prolongs_recovery(now));
         self.is_prolonged = self.is_prolonged || self.awaits_invariants(next, now);
         if !self.is_prolonged {

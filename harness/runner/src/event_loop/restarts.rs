@@ -110,7 +110,11 @@ impl Loop<'_> {
     /// Restarts one crashed host whose restart delay has passed. After `MAX_RESTARTS` restarts, gives up on the host.
     pub(super) fn restart_crashed_host(&mut self, now: Nanos) {
         self.restarts.has_crashed = self.restarts.has_crashed
-            && (self.restarts.hosts.values()).any(|(state, _)| matches!(state, HostState::CrashedAt(_)));
+            && self
+                .restarts
+                .hosts
+                .values()
+                .any(|(state, _)| matches!(state, HostState::CrashedAt(_)));
         if !self.restarts.has_crashed
             || !self.state.actions.is_empty()
             || !self.restarts.pending.is_empty()

@@ -54,7 +54,9 @@ impl Corpus {
     pub fn find(&self, name: &str) -> Option<&Entry> {
         let number = name.parse().ok();
         let is_named = |entry: &&Entry| entry.name.eq_ignore_ascii_case(name);
-        (self.entries.iter()).find(|entry| is_named(entry) || (number.is_some() && entry.number == number))
+        self.entries
+            .iter()
+            .find(|entry| is_named(entry) || (number.is_some() && entry.number == number))
     }
 }
 

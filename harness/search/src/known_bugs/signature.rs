@@ -41,7 +41,9 @@ impl TryFrom<String> for Pattern {
     type Error = String;
 
     fn try_from(text: String) -> Result<Pattern, String> {
-        (Regex::new(&text).map(Pattern)).map_err(|error| format!("invalid regular expression: {error}"))
+        Regex::new(&text)
+            .map(Pattern)
+            .map_err(|error| format!("invalid regular expression: {error}"))
     }
 }
 
@@ -60,7 +62,10 @@ impl Signature {
         is_logged: impl FnOnce(&Pattern) -> bool,
     ) -> Option<&'a Anomaly> {
         let verdict = verdicts.iter().find(|verdict| verdict.checker == self.checker)?;
-        let found = (verdict.anomalies.iter()).find(|it| self.describes(it) && self.follows_fault(it, events))?;
+        let found = verdict
+            .anomalies
+            .iter()
+            .find(|it| self.describes(it) && self.follows_fault(it, events))?;
         self.log.as_ref().is_none_or(is_logged).then_some(found)
     }
 
@@ -69,7 +74,10 @@ impl Signature {
         anomaly.severity == self.severity
             && (self.brief || anomaly.severity == Severity::Violation || !anomaly.is_brief_overlap())
             && self.lasting.is_none_or(|least| anomaly.to.since(anomaly.from) >= least)
-            && (self.text.as_ref()).is_none_or(|pattern| texts.any(|text| pattern.0.is_match(text)))
+            && self
+                .text
+                .as_ref()
+                .is_none_or(|pattern| texts.any(|text| pattern.0.is_match(text)))
     }
 
     fn follows_fault(&self, anomaly: &Anomaly, events: &[Event]) -> bool {

@@ -72,7 +72,9 @@ impl Observation {
         let own = |features: &BTreeMap<u64, Moment>| {
             let mut features = features.clone();
             features.retain(|_, moment| self.episode_at(moment.at) == Some(number));
-            (features.values_mut()).for_each(|moment| moment.at = moment.at - self.episode_starts[&number]);
+            features
+                .values_mut()
+                .for_each(|moment| moment.at = moment.at - self.episode_starts[&number]);
             features
         };
         Observation {

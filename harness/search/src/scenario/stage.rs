@@ -142,7 +142,8 @@ impl Stage {
             server_program: built_in.or(command).unwrap_or_default(),
             has_separate_roles,
             can_revoke,
-            write_obstacles: (WriteFault::ALL.into_iter())
+            write_obstacles: WriteFault::ALL
+                .into_iter()
                 .filter_map(|it| Some((it, plan.obstacle_to(it)?)))
                 .collect(),
             step_obstacle: plan.obstacle_to_steps(),
@@ -282,7 +283,9 @@ impl Scenario {
 
     /// Returns `true` if the script has this fault.
     pub fn injects(&self, fault: WriteFault) -> bool {
-        (self.script.iter()).any(|entry| entry.get("fault").and_then(Value::as_str) == Some(fault.name()))
+        self.script
+            .iter()
+            .any(|entry| entry.get("fault").and_then(Value::as_str) == Some(fault.name()))
     }
 
     /// Returns `true` if the scenario is only for another kind of system.
@@ -400,7 +403,9 @@ impl Case {
     /// Returns the receiver of the work, if this case takes it for a lock server.
     pub fn mistaken_receiver(&self, stage: &Stage) -> Option<Name> {
         let servers = self.hosts(SERVERS, stage).ok()??;
-        (stage.receiver).filter(|host| self.scenario.of_lock_server && servers == [*host])
+        stage
+            .receiver
+            .filter(|host| self.scenario.of_lock_server && servers == [*host])
     }
 
     /// Returns `true` if this case forges the HTTP answers of a lock server that has another protocol.
@@ -408,7 +413,10 @@ impl Case {
         let status = |entry: &Table| entry.get("connection")?.get("answer")?.as_str()?.parse::<u16>().ok();
         self.scenario.of_lock_server
             && self.scenario.script.iter().any(|entry| status(entry).is_some())
-            && (self.servers.iter().chain([&stage.server_program]))
+            && self
+                .servers
+                .iter()
+                .chain([&stage.server_program])
                 .any(|it| SERVERS_WITHOUT_HTTP.contains(&it.as_str()))
     }
 
@@ -489,9 +497,9 @@ impl Case {
             MAIN_SERVER => &role(&self.servers)?[..1],
             SERVERS if is_within_role => &role(&self.servers)?[..1],
             SERVERS => role(&self.servers)?,
-            OTHER_SERVERS if is_within_role => {
-                (role(&self.servers)?.get(1..2)).ok_or(ScenarioError::Needs("two servers"))?
-            }
+            OTHER_SERVERS if is_within_role => role(&self.servers)?
+                .get(1..2)
+                .ok_or(ScenarioError::Needs("two servers"))?,
             SPARE_SERVER | SPARE_SERVERS => match &role(&self.servers)?[1..] {
                 [] => return Err(ScenarioError::Needs("replicated servers")),
                 spares if word == SPARE_SERVER => &spares[..1],

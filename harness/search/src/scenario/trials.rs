@@ -181,7 +181,8 @@ fn trials_in_lock(learned: &Learned) -> Vec<Trial> {
         .iter()
         .filter(|((situation, _), seen)| *situation == Situation::Job && seen.leads_to_work > 1);
     let last = steps.max_by_key(|(_, seen)| seen.leads_to_work);
-    let trials = (last.into_iter())
+    let trials = last
+        .into_iter()
         .flat_map(|((situation, step), _)| IN_LOCK.map(|(_, kind, _)| Trial::stop_at(*situation, step, kind)));
     trials.collect()
 }
@@ -189,7 +190,9 @@ fn trials_in_lock(learned: &Learned) -> Vec<Trial> {
 /// Returns the trials that kill a standby at the answer to the first of two changes. A refused poll can have the name
 /// of the second change, and `crash-at-step` would hit that poll.
 fn trials_between_changes(learned: &Learned) -> impl Iterator<Item = Trial> {
-    let firsts = (learned.steps.iter())
+    let firsts = learned
+        .steps
+        .iter()
         .filter(|((situation, _), seen)| *situation == Situation::Takeover && seen.precedes_change > 0);
     firsts.map(|((situation, step), _)| Trial::stop_at(*situation, step, FaultKind::Kill))
 }

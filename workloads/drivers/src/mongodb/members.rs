@@ -114,7 +114,11 @@ impl Members {
     fn learn(&self, member: &Member) -> Vec<Host> {
         let mut known = self.known.borrow_mut();
         let mut new = Vec::new();
-        for host in (member.texts("hosts").chain(member.texts("passives"))).filter_map(|it| Host::parse(it, 27017)) {
+        for host in member
+            .texts("hosts")
+            .chain(member.texts("passives"))
+            .filter_map(|it| Host::parse(it, 27017))
+        {
             if !known.contains(&host) && known.len() < self.url.hosts.len() + MAX_MEMBERS {
                 known.push(host.clone());
                 new.push(host);

@@ -47,7 +47,10 @@ impl MongoDb {
             }
         };
         let source = url.mongodb.auth_source.clone().unwrap_or_else(|| database("admin"));
-        let account = (url.user.clone()).map(|it| Account::new(it, url.password.clone().unwrap_or_default(), source));
+        let account = url
+            .user
+            .clone()
+            .map(|it| Account::new(it, url.password.clone().unwrap_or_default(), source));
         MongoDb {
             data: Rc::new(Data {
                 database: database("test"),
@@ -101,7 +104,11 @@ impl Connector for MongoDb {
 
 impl Data {
     fn write(&self, mut command: Document) -> Document {
-        let w = (self.options.w.as_ref()).map(|w| w.parse().map_or_else(|_| Bson::from(w), Bson::Int32));
+        let w = self
+            .options
+            .w
+            .as_ref()
+            .map(|w| w.parse().map_or_else(|_| Bson::from(w), Bson::Int32));
         let fields = [
             ("w", w),
             ("j", self.options.journal.map(Bson::from)),
@@ -172,7 +179,9 @@ impl Collections {
             let cursor = reply.get_document("cursor").map_err(invalid)?;
             let batch = cursor.get_array("firstBatch").or(cursor.get_array("nextBatch"));
             for document in batch.map_err(invalid)? {
-                let number = (document.as_document()).and_then(|it| integer(it.get(field)?)?.try_into().ok());
+                let number = document
+                    .as_document()
+                    .and_then(|it| integer(it.get(field)?)?.try_into().ok());
                 numbers.push(number.ok_or_else(|| invalid(format!("{field} is no whole number")))?);
             }
             command = match cursor.get_i64("id").map_err(invalid)? {

@@ -52,7 +52,10 @@ pub(super) async fn receive(stream: &mut Stream) -> Result<(u32, u32, Document),
 /// Returns the error in a reply. After an error of the write concern, the write exists on at least one member.
 pub(super) fn error_in(reply: &Document) -> Option<Failure> {
     let of_concern = reply.get_document("writeConcernError").ok();
-    let of_write = (reply.get_array("writeErrors").ok()).and_then(|errors| errors.first()?.as_document());
+    let of_write = reply
+        .get_array("writeErrors")
+        .ok()
+        .and_then(|errors| errors.first()?.as_document());
     let of_command = (reply.get("ok").and_then(integer) != Some(1)).then_some(reply);
     let error = of_concern.or(of_write).or(of_command)?;
     let code = error.get("code").and_then(integer).unwrap_or_default();

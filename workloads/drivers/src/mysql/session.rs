@@ -99,7 +99,10 @@ impl Session {
             })
         };
         let ended = tokio::spawn(tokio::time::timeout(LOGIN_PATIENCE, login)).await;
-        (ended.ok().and_then(Result::ok)).ok_or_else(|| Failure::NotDone("the login has not ended".into()))
+        ended
+            .ok()
+            .and_then(Result::ok)
+            .ok_or_else(|| Failure::NotDone("the login has not ended".into()))
     }
 }
 

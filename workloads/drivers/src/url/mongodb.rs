@@ -88,7 +88,9 @@ impl Options {
                 _ => return Err("use local, available, majority, linearizable or snapshot"),
             },
             "readpreference" => {
-                let found = (ReadPreference::ALL.into_iter()).find(|it| it.name().eq_ignore_ascii_case(value));
+                let found = ReadPreference::ALL
+                    .into_iter()
+                    .find(|it| it.name().eq_ignore_ascii_case(value));
                 self.read_preference =
                     found.ok_or("use primary, primaryPreferred, secondary, secondaryPreferred or nearest")?;
             }

@@ -90,7 +90,9 @@ impl Etcd {
         let has_leases = entries.iter().any(|entry| number(&entry["lease"]) != 0);
         let is_data =
             |it: &Value| has_leases && number(&it["lease"]) == 0 && !self.scope.names_lock(&decoded(&it["key"]));
-        let unread = (entries.iter()).filter(|it| !self.details.contains_key(&version(it)) && !is_data(it));
+        let unread = entries
+            .iter()
+            .filter(|it| !self.details.contains_key(&version(it)) && !is_data(it));
         let reads: Vec<_> = unread
             .map(|it| json!({"request_range": {"key": it["key"], "revision": revision}}))
             .collect();
@@ -169,7 +171,10 @@ impl Listing for Etcd {
             let (lease, holder) = self.details.get(&version).copied().unwrap_or_default();
             // The client for Node writes the lease as a decimal number.
             let suffixes = [format!("/{lease:x}"), format!("/{lease}")];
-            let queue = (suffixes.iter().find_map(|suffix| path.strip_suffix(suffix))).filter(|_| lease != 0);
+            let queue = suffixes
+                .iter()
+                .find_map(|suffix| path.strip_suffix(suffix))
+                .filter(|_| lease != 0);
             let key = queue.unwrap_or(&path).to_string();
             if queue.is_some()
                 && let Some(lock) = locks.iter_mut().find(|lock| lock.key == key && lock.handle.is_in_queue)

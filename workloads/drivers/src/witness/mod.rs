@@ -324,7 +324,10 @@ impl Witness {
     async fn lock_of(&mut self, source: &mut dyn Source, grant: u64) -> Result<Option<String>, Failure> {
         let events = self.within(TIMEOUT, source.read()).await;
         self.publish(events.map_err(|it| Failure::Unknown(it.to_string()))?);
-        Ok((self.held.iter()).find_map(|(key, (id, _))| (*id == grant).then(|| key.clone())))
+        Ok(self
+            .held
+            .iter()
+            .find_map(|(key, (id, _))| (*id == grant).then(|| key.clone())))
     }
 
     /// Ends `grant`, and waits until the server shows its end.

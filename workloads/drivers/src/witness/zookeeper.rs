@@ -89,7 +89,9 @@ impl Listing for ZooKeeper {
             let Some((children, stat)) = optional(self.client.get_children(&path).await)? else {
                 continue;
             };
-            let children = (children.iter()).map(|child| format!("{}/{child}", path.trim_end_matches('/')));
+            let children = children
+                .iter()
+                .map(|child| format!("{}/{child}", path.trim_end_matches('/')));
             let is_wanted = |path: &String| path.starts_with(prefix) || prefix.starts_with(&format!("{path}/"));
             paths.extend(children.filter(|path| path != "/zookeeper" && is_wanted(path)));
             if paths.len() > MAX_NODES {

@@ -124,7 +124,12 @@ impl Program {
                 .map_while(|part| part.parse::<u64>().ok())
                 .collect::<Vec<_>>()
         };
-        if let Some(oldest) = (self.build.oldest_version.as_ref()).filter(|oldest| numbers(version) < numbers(oldest)) {
+        if let Some(oldest) = self
+            .build
+            .oldest_version
+            .as_ref()
+            .filter(|oldest| numbers(version) < numbers(oldest))
+        {
             return Err(FetchError::Invalid(format!(
                 "{} {version} cannot be built: the oldest version is {oldest}, apart from those in `splitbrain fetch \
                  --list`",

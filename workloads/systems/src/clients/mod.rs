@@ -147,7 +147,8 @@ impl Library {
 
     fn declared_promises(&self, plan: &Plan) -> Result<Vec<Promise>, String> {
         let failure_timeout = self.time(&self.definition.failure_timeout, plan)?;
-        (self.settings(plan)).promises(&self.definition.promises, Some(failure_timeout))
+        self.settings(plan)
+            .promises(&self.definition.promises, Some(failure_timeout))
     }
 
     /// Returns an error if an option is invalid, or if the program is not installed.

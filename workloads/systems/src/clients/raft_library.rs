@@ -51,7 +51,11 @@ impl System for RaftLibrary {
     fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         let hosts = self.hosts(plan);
         let entry = |host: &HostSpec| format!("{}={}", host.name, site.host_locations[&host.name].ip);
-        let mut env = (self.0.settings(plan).variables()).expect("the plan was checked before the deployment");
+        let mut env = self
+            .0
+            .settings(plan)
+            .variables()
+            .expect("the plan was checked before the deployment");
         env.insert(
             "SPLITBRAIN_CANDIDATES".into(),
             hosts.iter().map(entry).collect::<Vec<_>>().join(","),

@@ -33,7 +33,9 @@ pub fn complete_clients(plan: &mut Plan) {
         false => deploy.server.get_or_insert_default(),
     };
     program.observe.get_or_insert_default();
-    (program.env).extend(password.map(|password| (Client::PASSWORD_VARIABLE.to_string(), password)));
+    program
+        .env
+        .extend(password.map(|password| (Client::PASSWORD_VARIABLE.to_string(), password)));
     plan.set_deploy(deploy);
 }
 

@@ -91,7 +91,8 @@ impl<'a> Deployment<'a> {
     /// Returns the process of the first candidate. The process does not wait for the servers.
     pub fn first_candidate_process(&self) -> ProcessSpec {
         let part = &self.plan.deploy.candidate;
-        (self.processes(part, self.candidates[0], "candidate", Stdio::Protocol, &[])).swap_remove(0)
+        self.processes(part, self.candidates[0], "candidate", Stdio::Protocol, &[])
+            .swap_remove(0)
     }
 
     /// Returns the process of an observer. If it receives the output of the program, it has the name of the `role`, so
@@ -244,8 +245,12 @@ impl<'a> Deployment<'a> {
         ];
         let common = common.map(|(key, value)| (key.to_string(), value));
         // A candidate that implements the protocol may need the text `{ip}` itself.
-        let addresses = (self.plan.deploy.judged_signal()).map(|_| Addresses::from_layout(self.site));
-        let expand = |text: &String| (addresses.as_ref()).map_or(text.clone(), |all| all.expand(text, host));
+        let addresses = self
+            .plan
+            .deploy
+            .judged_signal()
+            .map(|_| Addresses::from_layout(self.site));
+        let expand = |text: &String| addresses.as_ref().map_or(text.clone(), |all| all.expand(text, host));
         let env = part.env.iter().map(|(key, value)| (key.clone(), expand(value)));
         let lists = part.server_list_variables.iter();
         let lists = lists.map(|(key, pattern)| (key.clone(), self.list(&self.servers, pattern)));

@@ -54,11 +54,11 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
         };
     };
     if let Some(workload) = &deploy.workload {
-        (workload
+        workload
             .rejected
             .as_ref()
-            .map(|pattern| signal::compile("rejected", pattern)))
-        .transpose()?;
+            .map(|pattern| signal::compile("rejected", pattern))
+            .transpose()?;
     }
     if plan.workload != Workload::Leadership && !plan.clients_use_register() {
         let name = plan.workload.name();
@@ -70,7 +70,10 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
         let name = kind.name();
         return Err(format!("the fault {name} needs the candidate protocol: remove it"));
     }
-    let promises_exclusion = (deploy.promises.get(&Guarantee::Exclusion)).is_some_and(|holds| holds.0 != Holds::Never);
+    let promises_exclusion = deploy
+        .promises
+        .get(&Guarantee::Exclusion)
+        .is_some_and(|holds| holds.0 != Holds::Never);
     if promises_exclusion && !observe.is_sampled() && observe.line_delay() > deploy::Observe::MAX_HOLD {
         return Err(
             "log lines with a delay above 300ms cannot prove exclusion: remove the promise, or use work".into(),
@@ -189,7 +192,7 @@ pub(crate) fn belief_source(deploy: &Deploy) -> Option<String> {
         let patterns = observe.write_patterns().join("' or '");
         return Some(format!("the accepted writes that match '{patterns}'"));
     }
-    let effects = (deploy.effects.as_ref()).filter(|_| deploy.has_column(Column::Job));
+    let effects = deploy.effects.as_ref().filter(|_| deploy.has_column(Column::Job));
     let sources = [
         ("the log line", &observe.elected),
         ("the page", &observe.url),
@@ -202,5 +205,7 @@ pub(crate) fn belief_source(deploy: &Deploy) -> Option<String> {
         ("the shape", &deploy.shape.map(|shape| shape.name().into())),
         ("the effects", &effects.map(|effects| effects.command.clone())),
     ];
-    (sources.iter()).find_map(|(kind, value)| Some(format!("{kind} '{}', read on each replica", value.as_ref()?)))
+    sources
+        .iter()
+        .find_map(|(kind, value)| Some(format!("{kind} '{}', read on each replica", value.as_ref()?)))
 }

@@ -62,7 +62,12 @@ impl Deployment<'_> {
 
     /// Returns the invariants that the observer of `host` checks.
     fn invariants_of(&self, host: Name) -> Vec<(String, InvariantKeys)> {
-        let own = (self.plan.deploy.invariants.iter()).filter(|(_, it)| it.hosts(&self.hosts).contains(&host));
+        let own = self
+            .plan
+            .deploy
+            .invariants
+            .iter()
+            .filter(|(_, it)| it.hosts(&self.hosts).contains(&host));
         own.map(|(name, it)| (name.clone(), it.keys())).collect()
     }
 
@@ -105,7 +110,9 @@ impl Deployment<'_> {
             survey: SurveyScope {
                 has_older_ports: self.plan.placement().is_supervised(),
                 has_fixed_address: !self.plan.placement().has_attached_containers(),
-                units: (deploy.targets.iter())
+                units: deploy
+                    .targets
+                    .iter()
                     .filter(|machine| machine.host == host)
                     .flat_map(|machine| machine.units.clone())
                     .collect(),

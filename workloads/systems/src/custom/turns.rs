@@ -98,7 +98,11 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
 /// The key of a job names one run, and `begins` may ignore it.
 fn has_matching_keys(signal: &Observe) -> bool {
     signal.begins.as_deref().map(has_key_group).is_none_or(|is_keyed| {
-        (signal.write_patterns().iter().chain(&signal.work)).all(|it| has_key_group(it) == is_keyed)
+        signal
+            .write_patterns()
+            .iter()
+            .chain(&signal.work)
+            .all(|it| has_key_group(it) == is_keyed)
     })
 }
 
@@ -110,7 +114,9 @@ fn is_one_query(query: &str) -> bool {
 fn problem_of(invariant: &Invariant, plan: &Plan) -> Option<&'static str> {
     let keys = invariant.keys();
     let servers = plan.deploy.listed_servers();
-    let has_sql = (servers.iter()).any(|it| matches!(it.lock_server(), Some(LockServer::Postgres | LockServer::MySql)));
+    let has_sql = servers
+        .iter()
+        .any(|it| matches!(it.lock_server(), Some(LockServer::Postgres | LockServer::MySql)));
     let is_name = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
     let has_hosts = !invariant.hosts(&hosts(plan)).is_empty();
     Some(match (&keys.query, &keys.command) {

@@ -58,7 +58,10 @@ impl DefinedSystem {
     pub fn new(definition: &Definition, deploy: &Deploy) -> Result<DefinedSystem, String> {
         static KNOWN: Mutex<Vec<DefinedSystem>> = Mutex::new(Vec::new());
         let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(system) = (known.iter()).find(|known| known.definition == definition && known.deploy == deploy) {
+        if let Some(system) = known
+            .iter()
+            .find(|known| known.definition == definition && known.deploy == deploy)
+        {
             return Ok(*system);
         }
         let name = definition.name.as_str();
@@ -182,7 +185,9 @@ impl DefinedSystem {
     /// Like `expand`. For an invalid plan, which `check_plan` refuses, the default options apply.
     fn expanded(&self, plan: &Plan) -> Plan {
         let default = || self.expand(&Plan::new(&self.definition.name, plan.environment));
-        (self.expand(plan).or_else(|_| default())).expect("the default options were checked")
+        self.expand(plan)
+            .or_else(|_| default())
+            .expect("the default options were checked")
     }
 
     fn promises_or_error(&self, plan: &Plan) -> Result<Vec<Promise>, String> {
@@ -245,7 +250,8 @@ impl System for DefinedSystem {
             .collect();
         for host in CustomSystem.hosts(&expanded) {
             if host.role == HostRole::Candidate || (host.role == HostRole::Server && self.deploy.server.is_some()) {
-                (all.programs).extend(programs.iter().map(|program| (host.name, program.clone())));
+                all.programs
+                    .extend(programs.iter().map(|program| (host.name, program.clone())));
             }
         }
         all
@@ -296,7 +302,9 @@ fn manifest(definition: &'static Definition, deploy: &Deploy) -> Manifest {
         .collect::<Vec<_>>()
         .leak();
     let is_observed = deploy.judged_signal().is_some();
-    let common = (RESERVED_OPTIONS.into_iter()).filter(|option| !is_observed || *option != WORK_DURATION_OPTION);
+    let common = RESERVED_OPTIONS
+        .into_iter()
+        .filter(|option| !is_observed || *option != WORK_DURATION_OPTION);
     let options = declared::manifest_entries(&definition.options)
         .chain(required.iter().map(programs::option))
         .chain(common)

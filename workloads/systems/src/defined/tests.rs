@@ -93,7 +93,9 @@ fn promises_follow_the_options_and_the_plan_has_priority() {
     assert_eq!(exclusion(&plan(&[])), Some((Holds::Always, "manual, 3".into())));
     let mut fast = plan(&[("mode", "fast")]);
     assert_eq!(exclusion(&fast), Some((Holds::Never, "manual, 4".into())));
-    (fast.deploy.promises).insert(Guarantee::Exclusion, "always".parse().unwrap());
+    fast.deploy
+        .promises
+        .insert(Guarantee::Exclusion, "always".parse().unwrap());
     assert_eq!(exclusion(&fast).unwrap().0, Holds::Always);
     assert_eq!(
         promise_of(&fast, Guarantee::LeaderPerEpoch),
@@ -107,7 +109,9 @@ fn a_plan_selects_only_the_version_and_the_number_of_servers() {
     let servers = |servers: Option<&str>, nodes| {
         let mut plan = Plan { nodes, ..plan(&[]) };
         plan.deploy.server_system = servers.map(str::to_string);
-        (load(MINE)?.add_to_plan(&mut plan)).map(|()| plan.deploy.server_system.unwrap())
+        load(MINE)?
+            .add_to_plan(&mut plan)
+            .map(|()| plan.deploy.server_system.unwrap())
     };
     assert_eq!(servers(None, 0).unwrap(), "redis:5");
     assert_eq!(servers(None, 3).unwrap(), "redis");

@@ -16,10 +16,10 @@ pub(crate) fn fields(text: &str) -> impl Iterator<Item = &str> {
 /// Splits a row into columns. They can contain spaces if the row has `|`, a tab or a comma between them.
 pub(crate) fn columns(row: &str) -> Vec<&str> {
     match ['|', '\t', ','].into_iter().find(|separator| row.contains(*separator)) {
-        Some(separator) => (row
+        Some(separator) => row
             .split(separator)
-            .map(|column| column.trim().trim_matches(['"', '\''])))
-        .collect(),
+            .map(|column| column.trim().trim_matches(['"', '\'']))
+            .collect(),
         None => fields(row).collect(),
     }
 }

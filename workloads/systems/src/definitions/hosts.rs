@@ -22,7 +22,12 @@ pub struct Addresses(pub BTreeMap<Name, IpAddr>);
 impl Addresses {
     /// Returns the addresses of the hosts in `site`.
     pub fn from_layout(site: &ClusterLayout) -> Addresses {
-        Addresses((site.host_locations.iter().map(|(name, place)| (*name, place.ip))).collect())
+        Addresses(
+            site.host_locations
+                .iter()
+                .map(|(name, place)| (*name, place.ip))
+                .collect(),
+        )
     }
 
     /// Replaces `{name}` and `{ip}` with the name and the address of `host`, and `{ip:s1}` with the address of `s1`.

@@ -81,7 +81,8 @@ pub(crate) fn check(plan: &Plan) -> Result<(), String> {
 pub(crate) fn compaction_batch(plan: &Plan) -> Result<Option<NonZeroU32>, String> {
     let name = BATCH_OPTION.0;
     let parse = |text: &String| {
-        (text.parse()).map_err(|_| format!("invalid option {name} = '{text}': expected a number above 0"))
+        text.parse()
+            .map_err(|_| format!("invalid option {name} = '{text}': expected a number above 0"))
     };
     plan.options.get(name).map(parse).transpose()
 }
@@ -110,7 +111,9 @@ async fn hash_kv(client_url: &str) -> Result<(u64, u64)> {
     let (host, _) = client_url.rsplit_once(':').context("the URL has no port")?;
     let url = format!("{host}:{PEER_PORT}/members/hashkv");
     let client = HttpClient::default();
-    let (_, reply) = (client.fetch("GET", &url, Some("{}"), Duration::from_millis(500))).await?;
+    let (_, reply) = client
+        .fetch("GET", &url, Some("{}"), Duration::from_millis(500))
+        .await?;
     let reply: serde_json::Value = serde_json::from_slice(&reply)?;
     let revision = parse_u64(&reply["header"]["revision"]).filter(|revision| *revision > 0);
     revision
@@ -142,7 +145,9 @@ pub(crate) fn observed_process(plan: &Plan, site: &ClusterLayout, servers: &[Nam
     let mut process = installed_program_spec(name, "etcd", log_pipe::command_with_log_pipe(dir, argv));
     // A version without this setting ignores the variable, but would refuse the flag.
     let batch = compaction_batch(plan).ok().flatten();
-    (process.env).extend(batch.map(|it| ("ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT".into(), it.to_string())));
+    process
+        .env
+        .extend(batch.map(|it| ("ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT".into(), it.to_string())));
     process
 }
 

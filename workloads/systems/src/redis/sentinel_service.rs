@@ -37,7 +37,9 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
 fn recovery_time(plan: &Plan) -> Nanos {
     let mut promises = RedisSentinelSystem::promises(plan).into_iter();
     let recovery = promises.find(|promise| promise.guarantee == Guarantee::Recovery);
-    (recovery.and_then(|promise| promise.time_bound)).expect("the system promises a recovery time")
+    recovery
+        .and_then(|promise| promise.time_bound)
+        .expect("the system promises a recovery time")
 }
 
 /// Returns the second process of a host.

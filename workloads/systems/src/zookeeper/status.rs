@@ -53,13 +53,19 @@ pub(super) async fn read_states(servers: Vec<(Name, SocketAddr)>) -> ReplicaDige
             Err(error) => return vec![(servers[0].0, Err(error))],
         };
         let after = read_hashes(&addresses).await;
-        states = (before.iter().zip(&after))
+        states = before
+            .iter()
+            .zip(&after)
             .map(|(before, after)| match after {
                 Ok(after) => settled_hash(before.as_deref().unwrap_or_default(), floor, after),
                 Err(error) => Err(anyhow!("{error:#}")),
             })
             .collect::<Vec<_>>();
-        if (states.iter().zip(&after)).all(|(state, hashes)| state.is_ok() || hashes.is_err()) {
+        if states
+            .iter()
+            .zip(&after)
+            .all(|(state, hashes)| state.is_ok() || hashes.is_err())
+        {
             break;
         }
         before = after;
@@ -120,7 +126,9 @@ async fn read_hashes(servers: &[SocketAddr]) -> Vec<Result<Hashes>> {
 
 fn parse_hashes(reply: &str) -> Result<Hashes> {
     let parse = |line: &str| {
-        let (zxid, hash) = (line.split_once(": ")).with_context(|| format!("the reply contains no hash: {line}"))?;
+        let (zxid, hash) = line
+            .split_once(": ")
+            .with_context(|| format!("the reply contains no hash: {line}"))?;
         Ok((u64::from_str_radix(zxid, 16)?, hash.parse::<i64>()? as u64))
     };
     reply.trim().lines().map(parse).collect()

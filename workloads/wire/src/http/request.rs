@@ -67,7 +67,8 @@ pub fn batches(line: &str, start: usize) -> Vec<Batch> {
 fn lists_in(value: &str, depth: usize) -> Vec<Vec<&str>> {
     match value.as_bytes().first() {
         Some(b'[') => vec![json::items(value)],
-        Some(b'{') if depth < MAX_DEPTH => (json::members(value).into_iter())
+        Some(b'{') if depth < MAX_DEPTH => json::members(value)
+            .into_iter()
             .filter(|(name, _)| !lists(ARGUMENTS, name))
             .flat_map(|(_, value)| lists_in(value, depth + 1))
             .collect(),

@@ -36,7 +36,9 @@ pub fn of(verb: &str, item: &RawDocument) -> WriteChange {
 /// Returns the part of the name of a step that tells the updates of one collection apart.
 pub fn detail(item: &RawDocument) -> String {
     let is_update = ["u", "updateMods", "update"].iter().any(|key| has(item, key));
-    let query = (["q", "filter", "query"].into_iter()).find_map(|key| item.get_document(key).ok());
+    let query = ["q", "filter", "query"]
+        .into_iter()
+        .find_map(|key| item.get_document(key).ok());
     let tested = query.filter(|_| is_update).into_iter().flat_map(keys);
     step::fields(std::iter::empty(), tested.map(|key| key.trim_start_matches('$').into()))
 }

@@ -319,7 +319,9 @@ fn always_changes(script: &[u8]) -> bool {
 fn change_of_script(script: &[u8]) -> Option<WriteChange> {
     let script = String::from_utf8_lossy(script).to_ascii_uppercase();
     let parts = || script.split(['\'', '"']);
-    let mut code = (parts().step_by(2)).flat_map(|code| code.split(|letter: char| !letter.is_alphanumeric()));
+    let mut code = parts()
+        .step_by(2)
+        .flat_map(|code| code.split(|letter: char| !letter.is_alphanumeric()));
     let mut quoted = parts().skip(1).step_by(2);
     let change = quoted.clone().filter_map(change_of).min()?;
     let compares = code.any(|word| word == "IF") || quoted.any(|word| word == "NX");

@@ -190,7 +190,8 @@ impl Placed<'_> {
             let place = self.span(first, first + clause.0.len() - 1);
             Some(vec![vec![place.clone(), place.end..place.end]])
         };
-        (clauses.filter(|(name, clause)| is_uncounted(name, *clause, outer)))
+        clauses
+            .filter(|(name, clause)| is_uncounted(name, *clause, outer))
             .filter_map(batch)
             .collect()
     }
@@ -236,7 +237,9 @@ impl Placed<'_> {
     }
 
     fn members(&self, open: usize) -> Option<Batch> {
-        (self.tokens.get(open + 1)).filter(|token| !token.is_any(&["SELECT", "WITH", "VALUES"]))?;
+        self.tokens
+            .get(open + 1)
+            .filter(|token| !token.is_any(&["SELECT", "WITH", "VALUES"]))?;
         let members = self.arguments(open)?.into_iter();
         Some(vec![members.map(|(first, last)| self.span(first, last)).collect()])
     }

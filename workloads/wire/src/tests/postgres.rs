@@ -73,7 +73,9 @@ pub fn unsynced_insert() -> Talk {
 }
 
 pub fn copy(statement: &str, pieces: &[&str]) -> Talk {
-    let talk = (pieces.iter()).fold(query(statement, "G"), |talk, piece| talk.client(message(b'd', piece)));
+    let talk = pieces
+        .iter()
+        .fold(query(statement, "G"), |talk, piece| talk.client(message(b'd', piece)));
     talk.client(answers("c")).server(answers("COPY 2, I"))
 }
 

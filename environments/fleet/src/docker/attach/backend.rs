@@ -147,9 +147,16 @@ impl UserContainers for AttachedHosts {
 
     fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
         let target = &self.targets[&launch.host];
-        let first = (self.first_outputs.lock().expect("the mutex is not poisoned")).remove(&launch.host);
+        let first = self
+            .first_outputs
+            .lock()
+            .expect("the mutex is not poisoned")
+            .remove(&launch.host);
         let output = first.map_or_else(|| self.restart(target), Ok)?;
-        (self.copiers.lock().expect("the mutex is not poisoned")).insert(launch.host, launch.process.clone());
+        self.copiers
+            .lock()
+            .expect("the mutex is not poisoned")
+            .insert(launch.host, launch.process.clone());
         output.copy_to_new_process(&self.fleet, launch, || ())?;
         let was_terminated = target.is_terminated.swap(false, Ordering::SeqCst);
         let hooks = was_terminated.then(|| target.hooks.run_post_start(&self.run.engine));

@@ -50,7 +50,10 @@ pub fn start(
     let run = ContainerRun::begin(engine, &config, sidecars)?;
     let joined = map_concurrently(&targets, |target| {
         target.add_sidecar(&run, &config.program)?;
-        let is_judged = (config.hosts.iter()).any(|host| host.name == target.host && host.accepts_operations);
+        let is_judged = config
+            .hosts
+            .iter()
+            .any(|host| host.name == target.host && host.accepts_operations);
         let output = target.follow_output(&run.engine, is_signal.as_ref().filter(|_| is_judged))?;
         Ok(((target.host, output), target.remote(&run, &network)?))
     });

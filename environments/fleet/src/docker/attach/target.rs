@@ -112,12 +112,17 @@ impl Target {
         };
         let mut spec = joining(run, &self.id, &self.id, self.apparmor.as_deref());
         spec.entrypoint = Some(IDLE.map(String::from).into());
-        (spec.labels.get_or_insert_default()).extend([loan.to_label(), (ROLE.into(), SIDECAR.into())]);
+        spec.labels
+            .get_or_insert_default()
+            .extend([loan.to_label(), (ROLE.into(), SIDECAR.into())]);
         let options = CreateContainerOptions {
             name: Some(self.sidecar()),
             ..Default::default()
         };
-        match (run.engine).request(async |docker| docker.create_container(Some(options), spec).await) {
+        match run
+            .engine
+            .request(async |docker| docker.create_container(Some(options), spec).await)
+        {
             Err(error) if is_conflict(&error) => bail!(
                 "another run is attached to the container {}: wait for its end, or run `splitbrain heal`",
                 self.name

@@ -46,7 +46,12 @@ pub(super) fn merged_files(settings: &Compose, variable: &dyn Fn(&str) -> Option
 /// Returns the files of `COMPOSE_FILE`, if the file of the plan is one of them. Otherwise it names another project.
 fn listed_files(settings: &Compose, variable: &dyn Fn(&str) -> Option<String>) -> Option<Vec<PathBuf>> {
     let value = |name: &str| {
-        (settings.env.get(name).cloned().or_else(|| variable(name))).or_else(|| in_env_files(settings, name))
+        settings
+            .env
+            .get(name)
+            .cloned()
+            .or_else(|| variable(name))
+            .or_else(|| in_env_files(settings, name))
     };
     let list = value("COMPOSE_FILE")?;
     let separator = value("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".into());

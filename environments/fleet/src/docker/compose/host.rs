@@ -273,7 +273,10 @@ impl Host {
                 .map(|proof| proof.observed)
                 .collect::<Vec<_>>()
                 .join(", ")),
-            Err(error) => (self.visitor.unless_ended(&self.run, error)).map(|()| Proof::PROCESS_ALREADY_DEAD.into()),
+            Err(error) => self
+                .visitor
+                .unless_ended(&self.run, error)
+                .map(|()| Proof::PROCESS_ALREADY_DEAD.into()),
         }
     }
 

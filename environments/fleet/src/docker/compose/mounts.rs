@@ -228,11 +228,10 @@ impl<'a> Copier<'a> {
             name: Some(self.name.clone()),
             ..Default::default()
         };
-        (self
-            .run
+        self.run
             .engine
-            .request(async |docker| docker.create_container(Some(options), spec).await))
-        .map(drop)
+            .request(async |docker| docker.create_container(Some(options), spec).await)
+            .map(drop)
     }
 
     fn shell(&self, script: &str, arguments: &[&str]) -> Result<String> {

@@ -20,7 +20,9 @@ fn shared_network(model: &Value) -> Option<String> {
     let is_foreign = |mode: &Value| mode == "host" || text(mode).starts_with("container:");
     let service = entries(&model["services"]).find(|(_, it)| is_foreign(&it["network_mode"]) && it["scale"] != 0);
     let network = entries(&model["networks"]).find(|(_, it)| it["external"] == true);
-    (service.map(|(key, _)| format!("the service {key}"))).or(network.map(|(key, _)| format!("the network {key}")))
+    service
+        .map(|(key, _)| format!("the service {key}"))
+        .or(network.map(|(key, _)| format!("the network {key}")))
 }
 
 /// Returns a warning if the copy of this private project can reach real services, and an error if it also must not.
@@ -52,7 +54,11 @@ fn with_own_names(model: &Value, settings: &Settings) -> Settings {
             .chain([&service["container_name"]]);
         names.extend(own.flat_map(|name| text(name).split(':')).map(String::from));
         names.push(key.clone());
-        names.extend((service["domainname"].as_str()).map(|it| format!("{}.{it}", text(&service["hostname"]))));
+        names.extend(
+            service["domainname"]
+                .as_str()
+                .map(|it| format!("{}.{it}", text(&service["hostname"]))),
+        );
     }
     let mut settings = settings.clone();
     settings.inside.extend(names.iter().map(|name| name.to_lowercase()));

@@ -37,7 +37,9 @@ impl BlockedLinks {
     pub fn without_api(&self, hosts: &[Name]) -> BTreeSet<Name> {
         let is_open = |src, dst| !self.0.contains_key(&Link { src, dst });
         let is_cut = |host: &Name| {
-            let reached = (hosts.iter()).filter(|other| is_open(*host, **other) && is_open(**other, *host));
+            let reached = hosts
+                .iter()
+                .filter(|other| is_open(*host, **other) && is_open(**other, *host));
             match (2 * reached.count()).cmp(&hosts.len()) {
                 Ordering::Less => true,
                 Ordering::Equal => self.0.values().any(|chosen| chosen.contains(host)),
@@ -63,7 +65,9 @@ pub(super) fn addresses(kubectl: &Kubectl) -> Result<Vec<SocketAddr>> {
     let endpoints = slice["endpoints"].as_array().into_iter().flatten();
     let endpoints = endpoints.map(|endpoint| socket(&endpoint["addresses"][0], &slice["ports"]));
     let sockets = endpoints.chain([socket(&service["spec"]["clusterIP"], &service["spec"]["ports"])]);
-    (sockets.collect::<Option<_>>()).context("the API server has an invalid address")
+    sockets
+        .collect::<Option<_>>()
+        .context("the API server has an invalid address")
 }
 
 /// Returns the commands that drop all packets between a pod and the API server at `sockets`.

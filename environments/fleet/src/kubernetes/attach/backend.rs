@@ -62,7 +62,11 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 
 /// Calls `act` for all hosts at the same time. It returns what it has observed.
 fn on_each(hosts: &[Name], act: impl Fn(Name) -> Result<String> + Send + Sync) -> Result<Vec<Proof>, String> {
-    let proof = |host: &Name| (act(*host).map(|saw| Proof::new(host, saw))).map_err(|e| format!("{host}: {e:#}"));
+    let proof = |host: &Name| {
+        act(*host)
+            .map(|saw| Proof::new(host, saw))
+            .map_err(|e| format!("{host}: {e:#}"))
+    };
     map_concurrently(hosts, proof).into_iter().collect()
 }
 
@@ -99,15 +103,15 @@ impl AttachedPods {
         let before = &std::mem::replace(&mut state.cut_from_api, wanted.clone()) - &down;
         let cut: Vec<_> = (&wanted - &before).into_iter().collect();
         let joined: Vec<_> = (&before - &wanted).into_iter().collect();
-        let proofs = (cut
+        let proofs = cut
             .iter()
-            .map(|host| Proof::new(host, "no connection to the API server opens")))
-        .chain(
-            joined
-                .iter()
-                .map(|host| Proof::new(host, "a connection to the API server opens")),
-        )
-        .collect();
+            .map(|host| Proof::new(host, "no connection to the API server opens"))
+            .chain(
+                joined
+                    .iter()
+                    .map(|host| Proof::new(host, "a connection to the API server opens")),
+            )
+            .collect();
         let fault = API_CUT;
         let impairment = Box::new(api_cut::impairment(&self.api));
         let failed = |why| format!("failed to change the link to the API server: {why}");
@@ -156,7 +160,10 @@ impl AttachedPods {
     }
 
     fn follower(&self, host: Name) -> Option<Arc<Follower>> {
-        (lock(&self.state).followers.get(&host)).map(|(_, follower)| follower.clone())
+        lock(&self.state)
+            .followers
+            .get(&host)
+            .map(|(_, follower)| follower.clone())
     }
 
     fn is_bypassed(&self, kind: FaultKind) -> bool {
@@ -320,7 +327,9 @@ impl UserContainers for AttachedPods {
         let mut launch = launch.clone();
         let service = self.api.last().map(SocketAddr::to_string).unwrap_or_default();
         launch.env.push((API_VARIABLE.into(), service));
-        (launch.env).push((IDENTITIES_VARIABLE.into(), self.pod(launch.host).identities()));
+        launch
+            .env
+            .push((IDENTITIES_VARIABLE.into(), self.pod(launch.host).identities()));
         let mut launched = self.fleet.launch(&launch)?;
         if let Some(follower) = self.follower(launch.host) {
             launched.pipes = launched.pipes.map(|pipes| follower.gate.guard(pipes));
@@ -373,7 +382,10 @@ impl UserContainers for AttachedPods {
         move |mut exit| {
             let (pod, follower) = {
                 let state = lock(&state);
-                let found = (state.followers.get(&exit.host)).filter(|(process, _)| *process == exit.process);
+                let found = state
+                    .followers
+                    .get(&exit.host)
+                    .filter(|(process, _)| *process == exit.process);
                 (
                     state.pods[&exit.host].clone(),
                     found.map(|(_, follower)| follower.clone()),

@@ -63,9 +63,7 @@ impl Gate {
                 State::OpenFrom(time) => time.saturating_duration_since(Instant::now()),
                 State::Waiting | State::Closed => Duration::from_secs(3600),
             };
-            state = (self.0.1.wait_timeout(state, left))
-                .expect("the mutex is not poisoned")
-                .0;
+            state = self.0.1.wait_timeout(state, left).expect("the mutex is not poisoned").0;
         }
     }
 
@@ -96,7 +94,7 @@ impl<T: Write> Write for Guarded<T> {
 
 impl<T: Read> Read for Guarded<T> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        drop((self.0.0.1).wait_while(self.0.state(), |state| *state == State::Waiting));
+        drop(self.0.0.1.wait_while(self.0.state(), |state| *state == State::Waiting));
         self.1.read(bytes)
     }
 }

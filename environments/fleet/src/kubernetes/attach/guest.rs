@@ -85,7 +85,10 @@ impl Agents {
         let Workload { kubectl, namespace, .. } = &self.workload;
         let name = pod.name();
         let present = || {
-            let pod = (self.workload.refresh(pod)?).with_context(|| format!("the pod {name} was deleted"))?;
+            let pod = self
+                .workload
+                .refresh(pod)?
+                .with_context(|| format!("the pod {name} was deleted"))?;
             ensure!(is_needed(&pod), "the container of the pod {name} has ended");
             Ok(pod)
         };

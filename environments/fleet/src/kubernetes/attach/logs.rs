@@ -155,7 +155,10 @@ impl<'a> Reader<'a> {
 
     fn await_start(&self) -> Result<Option<(Replica, String)>> {
         let deadline = Instant::now() + RESTART_TIMEOUT;
-        while let Some(pod) = (self.status()?).filter(|pod| !pod.is_deleted() && !self.follower.gate.has_ended()) {
+        while let Some(pod) = self
+            .status()?
+            .filter(|pod| !pod.is_deleted() && !self.follower.gate.has_ended())
+        {
             if let Some(instance) = pod.instance().map(String::from) {
                 return Ok(Some((pod, instance)));
             }

@@ -93,7 +93,10 @@ impl Tracers {
     pub fn prepare(&self, host: Name, pod: &Replica) -> Result<()> {
         let instance = pod.instance().filter(|_| self.is_planned);
         let found = instance.map(|instance| self.send(host, pod, instance, Order::Find));
-        (found.transpose().map(drop)).with_context(|| format!("the pod {} cannot be killed or paused", pod.name()))
+        found
+            .transpose()
+            .map(drop)
+            .with_context(|| format!("the pod {} cannot be killed or paused", pod.name()))
     }
 
     /// Like [`Tracers::prepare`]. The next fault repeats a failed start, and reports its error.
@@ -120,11 +123,16 @@ impl Tracers {
 
     /// Verifies or ends the pause of `host`. A failed liveness probe can have ended the container.
     pub fn continue_pause(&self, host: Name, order: Order) -> Result<String> {
-        let paused = (self.slot(host).as_ref())
+        let paused = self
+            .slot(host)
+            .as_ref()
             .filter(|tracer| tracer.is_pausing)
             .map(|tracer| (tracer.pod.clone(), tracer.instance.clone()));
         let saw = paused.map(|(pod, instance)| self.send(host, &pod, &instance, order));
-        Ok((saw.transpose()?.flatten()).unwrap_or_else(|| Proof::PROCESS_ALREADY_DEAD.into()))
+        Ok(saw
+            .transpose()?
+            .flatten()
+            .unwrap_or_else(|| Proof::PROCESS_ALREADY_DEAD.into()))
     }
 
     pub fn remove(&self, host: Name) {
@@ -139,7 +147,12 @@ impl Tracers {
 
     fn has_ended(&self, pod: &Replica, instance: &str) -> Result<bool> {
         let deadline = Instant::now() + EXIT_PATIENCE;
-        while (self.agents.workload.refresh(pod)?).is_some_and(|pod| pod.instance() == Some(instance)) {
+        while self
+            .agents
+            .workload
+            .refresh(pod)?
+            .is_some_and(|pod| pod.instance() == Some(instance))
+        {
             if Instant::now() >= deadline || self.is_closed.load(Ordering::SeqCst) {
                 return Ok(false);
             }
@@ -160,7 +173,8 @@ impl Tracers {
         let arguments = format!("{WORD} {}", self.dead_man.0.div_ceil(Nanos::secs(1).0));
         let mut container = self.agents.container(&name, &arguments, &["SYS_PTRACE"]);
         container["targetContainerName"] = pod.container().into();
-        (self.agents).run_container(pod, container, |pod| pod.instance() == Some(instance))?;
+        self.agents
+            .run_container(pod, container, |pod| pod.instance() == Some(instance))?;
         let attachment = Mutex::default();
         let log = File::options().write(true).open("/dev/null")?;
         let stream = pod::upload(&workload.kubectl, (pod.name(), &name), program, log, &attachment);

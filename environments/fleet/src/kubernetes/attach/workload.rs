@@ -141,7 +141,9 @@ impl Replica {
 
     /// Returns the id of the tested container while it runs. Each restart changes the id.
     pub fn instance(&self) -> Option<&str> {
-        (self.status()["state"]["running"].is_object()).then(|| text(&self.status()["containerID"]))
+        self.status()["state"]["running"]
+            .is_object()
+            .then(|| text(&self.status()["containerID"]))
     }
 
     /// Returns how the container with the id `instance` has ended, if the pod still shows it.

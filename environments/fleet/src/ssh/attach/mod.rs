@@ -174,7 +174,7 @@ pub fn targets(plan: &Plan) -> Result<Vec<Machine>> {
         target.name = name.clone();
         target.hostname = survey.hostname.clone();
         target.units = survey.units.clone();
-        target.virtual_address = (survey.virtual_address).filter(|ip| surveys.iter().any(|it| it.has(*ip)));
+        target.virtual_address = survey.virtual_address.filter(|ip| surveys.iter().any(|it| it.has(*ip)));
         target.grace = survey.grace.filter(|_| is_judged);
         targets.push(target);
     }
@@ -208,7 +208,9 @@ fn host_name(listed: &str, survey: &Survey, taken: &[Machine]) -> Name {
     let full = if is_address { &survey.hostname } else { &host };
     let numbers = [None].into_iter().chain((2..).map(Some));
     let mut names = numbers.map(|number| Name::resembling(full.split('.').next().unwrap_or(full), number));
-    (names.find(|name| taken.iter().all(|other| other.host != *name))).expect("the numbers do not end")
+    names
+        .find(|name| taken.iter().all(|other| other.host != *name))
+        .expect("the numbers do not end")
 }
 
 /// Starts an agent on each target of a complete plan.

@@ -42,7 +42,9 @@ fn serve(settings: &str) -> io::Result<()> {
             continue;
         }
         let command: HostCommand = serde_json::from_str(&line)?;
-        let result = (executor.execute(&[host], &command)).and_then(|proofs| failure.take().map_or(Ok(proofs), Err));
+        let result = executor
+            .execute(&[host], &command)
+            .and_then(|proofs| failure.take().map_or(Ok(proofs), Err));
         println!("{}", serde_json::to_string(&result)?);
     }
 }

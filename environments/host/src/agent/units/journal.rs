@@ -83,7 +83,10 @@ impl Iterator for Entries {
     type Item = Entry;
 
     fn next(&mut self) -> Option<Entry> {
-        (self.lines.by_ref().map_while(Result::ok)).find_map(|line| serde_json::from_slice(&line).ok())
+        self.lines
+            .by_ref()
+            .map_while(Result::ok)
+            .find_map(|line| serde_json::from_slice(&line).ok())
     }
 }
 

@@ -78,7 +78,9 @@ pub(crate) fn restore(state: &StateDir, names: &[String], has_skewed_clocks: boo
     let has_drop_in = |unit: &Unit| DropIn::ALL.iter().any(|kind| kind.path(unit).exists());
     let must_start = |unit: &Unit| has_skewed_clocks || unit.state != "active" || unit.has_job;
     let is_changed = |unit: &&Unit| must_start(unit) || unit.is_frozen() || has_drop_in(unit);
-    let changes: Vec<_> = (units.iter().filter(is_changed))
+    let changes: Vec<_> = units
+        .iter()
+        .filter(is_changed)
         .map(|unit| format!("the faults of {}", unit.id))
         .collect();
     units.iter().try_for_each(|unit| unit.set_frozen(false))?;
@@ -118,7 +120,9 @@ impl Units {
         let host = self.host;
         let units = Unit::read(&self.names)?;
         self.timeout = executor.action_timeout();
-        (executor.process_table).adopt_groups(units.iter().filter_map(|unit| unit.group.clone()));
+        executor
+            .process_table
+            .adopt_groups(units.iter().filter_map(|unit| unit.group.clone()));
         if let Impair(fault, impairment, _) = command {
             let limit = if let Impairment::Cpu(limit) = **impairment {
                 Some(limit)
@@ -218,7 +222,10 @@ impl Units {
 
     fn mark_as_hit(&self, units: &[Unit]) -> Result<(), String> {
         let write = |unit: &Unit| fs::write(hit_marker(&self.state, unit), "");
-        (units.iter().try_for_each(write)).map_err(|error| format!("failed to write a marker file: {error}"))
+        units
+            .iter()
+            .try_for_each(write)
+            .map_err(|error| format!("failed to write a marker file: {error}"))
     }
 
     fn keep_down(&self, units: &[Unit]) -> Result<(), String> {

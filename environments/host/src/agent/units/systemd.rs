@@ -75,7 +75,10 @@ impl Unit {
     fn parse(text: &str) -> Unit {
         let values: BTreeMap<_, _> = text.lines().filter_map(|line| line.split_once('=')).collect();
         let value = |key: &str| values.get(key).copied().unwrap_or_default();
-        let main = (value("MainPID").parse().ok()).and_then(|pid| ProcStat::from_pid(pid).ok());
+        let main = value("MainPID")
+            .parse()
+            .ok()
+            .and_then(|pid| ProcStat::from_pid(pid).ok());
         let group = value("ControlGroup").strip_prefix('/');
         let sockets = value("TriggeredBy")
             .split_whitespace()
@@ -103,7 +106,10 @@ impl Unit {
     }
 
     pub fn processes(&self) -> Vec<Process> {
-        (self.group.iter().flat_map(|group| control_groups::processes(group))).collect()
+        self.group
+            .iter()
+            .flat_map(|group| control_groups::processes(group))
+            .collect()
     }
 
     /// Returns `true` if the unit only waits for a container, whose processes are in another control group.
@@ -114,11 +120,10 @@ impl Unit {
 
     /// Returns the content of a file of the control group, or an empty text.
     pub fn group_file(&self, name: &str) -> String {
-        (self
-            .group
+        self.group
             .as_ref()
-            .and_then(|group| fs::read_to_string(group.join(name)).ok()))
-        .unwrap_or_default()
+            .and_then(|group| fs::read_to_string(group.join(name)).ok())
+            .unwrap_or_default()
     }
 
     pub fn set_frozen(&self, is_frozen: bool) -> Result<(), String> {
@@ -170,7 +175,10 @@ impl DropIn {
 
     pub fn write(self, unit: &Unit, text: &str) -> Result<(), String> {
         let path = self.path(unit);
-        let written = (path.parent().map_or(Ok(()), fs::create_dir_all)).and_then(|()| fs::write(&path, text));
+        let written = path
+            .parent()
+            .map_or(Ok(()), fs::create_dir_all)
+            .and_then(|()| fs::write(&path, text));
         written.map_err(|error| format!("failed to write {}: {error}", path.display()))
     }
 

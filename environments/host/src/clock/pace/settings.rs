@@ -73,7 +73,8 @@ fn clock_of(pid: i32, call: &Call) -> Result<Option<libc::clockid_t>, String> {
                 "\n{}",
                 all.map_err(|_| "uses POSIX timers, which this kernel does not list")?
             );
-            (all.split_once(&format!("\nID: {}\n", call.int(0)))).and_then(|(_, rest)| field(rest, "ClockID:"))
+            all.split_once(&format!("\nID: {}\n", call.int(0)))
+                .and_then(|(_, rest)| field(rest, "ClockID:"))
         }
     })
 }

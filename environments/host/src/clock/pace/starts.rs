@@ -20,7 +20,8 @@ pub(super) fn opens_stat(call: &Call, memory: &File) -> bool {
     let position = OPENINGS.iter().find(|it| it.0 == call.number).map(|it| it.1);
     let length = position.and_then(|position| memory.read_at(&mut path, call.arguments[position]).ok());
     let path = path[..length.unwrap_or(0)].split(|byte| *byte == 0).next();
-    (path.and_then(|path| path.strip_prefix(b"/proc/")?.strip_suffix(b"/stat"))).is_some_and(|pid| !pid.contains(&b'/'))
+    path.and_then(|path| path.strip_prefix(b"/proc/")?.strip_suffix(b"/stat"))
+        .is_some_and(|pid| !pid.contains(&b'/'))
 }
 
 /// The result never changes for one process, because programs identify a process by its start time.

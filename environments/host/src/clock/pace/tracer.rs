@@ -140,7 +140,11 @@ pub(super) fn serve() -> i32 {
         }
         // The kernel reports the oldest process last, so a busy host would keep an order waiting for the bell.
         for line in orders.try_iter() {
-            answer((serde_json::from_str(&line).map_err(|e| e.to_string())).and_then(|it| tracer.obey(it)));
+            answer(
+                serde_json::from_str(&line)
+                    .map_err(|e| e.to_string())
+                    .and_then(|it| tracer.obey(it)),
+            );
         }
     }
 }
@@ -161,7 +165,8 @@ fn busy_time(tid: i32) -> u64 {
 /// count, because a paused container can have it.
 fn is_running(tid: i32) -> bool {
     let text = read_proc(format!("/proc/{tid}/task/{tid}/stat")).unwrap_or_default();
-    (text.rsplit_once(") ")).is_some_and(|(_, state)| state.starts_with(['R', 't']))
+    text.rsplit_once(") ")
+        .is_some_and(|(_, state)| state.starts_with(['R', 't']))
 }
 
 /// Returns the address of `bytes` free bytes below the stack.
@@ -204,7 +209,7 @@ impl Tracer {
                 .then(|| self.take_busy_time())
                 .unwrap_or(0),
             is_running: matches!(order, Order::Pace(PaceOrder::FindRunning))
-                && (self.threads.iter()).any(|(tid, it)| !it.is_stopped && is_running(*tid)),
+                && self.threads.iter().any(|(tid, it)| !it.is_stopped && is_running(*tid)),
             processes,
             is_skewed: self.skew != SkewParams::default(),
             obstacle: self.obstacle.clone(),
@@ -359,7 +364,7 @@ impl Tracer {
     /// Notes that a process has started a program. Its other threads have ended.
     fn restart(&mut self, pid: i32) {
         self.threads.retain(|tid, thread| thread.pid != pid || *tid == pid);
-        (self.threads.entry(pid)).and_modify(|it| {
+        self.threads.entry(pid).and_modify(|it| {
             it.inside = None;
             it.interrupted = None;
         });

@@ -26,7 +26,10 @@ pub fn step(data: &[u8], wanted: &FailingRequests, status: (u16, &str)) -> Step 
     let path = target.split('?').next().unwrap_or_default();
     let has_method = |list: &String| list.split(',').any(|it| it.trim().eq_ignore_ascii_case(method));
     let is_chosen = wanted.method.as_ref().is_none_or(has_method)
-        && (wanted.path.as_ref()).is_none_or(|pattern| wildcard::matches(pattern, path));
+        && wanted
+            .path
+            .as_ref()
+            .is_none_or(|pattern| wildcard::matches(pattern, path));
     let declared = header("content-length").and_then(|it| str::from_utf8(it.value).ok()?.trim().parse().ok());
     let body = match header("transfer-encoding") {
         // Such a client waits for an answer before it sends more, and may then change the protocol.

@@ -42,7 +42,9 @@ impl Interceptor {
         let client = self.0.accept(client).map_err(io::Error::other)?;
         let name = client.ssl().servername(openssl::ssl::NameType::HOST_NAME);
         let settings = self.1.configure()?.use_server_name_indication(name.is_some());
-        let server = (settings.verify_hostname(false)).connect(name.unwrap_or_default(), server);
+        let server = settings
+            .verify_hostname(false)
+            .connect(name.unwrap_or_default(), server);
         Ok((Box::new(client), Box::new(server.map_err(io::Error::other)?)))
     }
 }

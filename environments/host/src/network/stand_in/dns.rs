@@ -45,7 +45,9 @@ impl Directory {
 /// Returns the server that the programs of this host ask first.
 pub(super) fn resolver() -> SocketAddrV4 {
     let text = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let first = (text.lines()).find_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok());
+    let first = text
+        .lines()
+        .find_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok());
     SocketAddrV4::new(first.unwrap_or(Ipv4Addr::LOCALHOST), 53)
 }
 

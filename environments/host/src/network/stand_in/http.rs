@@ -42,7 +42,8 @@ fn exchange(session: &mut Session, answers: &BTreeMap<String, Answer>) -> io::Re
     }
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut head = httparse::Request::new(&mut headers);
-    (head.parse(&bytes)).map_err(|_| unreadable(Unreadable::UnknownProtocol))?;
+    head.parse(&bytes)
+        .map_err(|_| unreadable(Unreadable::UnknownProtocol))?;
     let header = |name: &str| {
         let found = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
         std::str::from_utf8(found.value).ok().filter(|value| !value.is_empty())
@@ -90,7 +91,10 @@ fn exchange(session: &mut Session, answers: &BTreeMap<String, Answer>) -> io::Re
 fn select(answers: &BTreeMap<String, Answer>, request: [&str; 3]) -> Answer {
     let fitting = answers.iter().filter_map(|(key, answer)| {
         let parts = Answer::parts_of(key)?;
-        let fits = (parts.iter().zip(request)).all(|(part, own)| part.is_empty() || matches(part, own));
+        let fits = parts
+            .iter()
+            .zip(request)
+            .all(|(part, own)| part.is_empty() || matches(part, own));
         fits.then(|| {
             (
                 (parts[2].replace('*', "").len(), !parts[2].contains('*'), key.len()),
@@ -98,7 +102,9 @@ fn select(answers: &BTreeMap<String, Answer>, request: [&str; 3]) -> Answer {
             )
         })
     });
-    (fitting.max_by_key(|(rank, _)| *rank)).map_or_else(Answer::default, |(_, answer)| answer.clone())
+    fitting
+        .max_by_key(|(rank, _)| *rank)
+        .map_or_else(Answer::default, |(_, answer)| answer.clone())
 }
 
 fn response(answer: &Answer, method: &str, stays: bool) -> String {

@@ -52,7 +52,11 @@ impl<'a> Session<'a> {
 
     /// Waits for the next byte, and leaves it unread.
     pub fn peek(&mut self) -> io::Result<u8> {
-        (self.stream.fill_buf()?.first().copied()).ok_or(ErrorKind::UnexpectedEof.into())
+        self.stream
+            .fill_buf()?
+            .first()
+            .copied()
+            .ok_or(ErrorKind::UnexpectedEof.into())
     }
 
     /// Reads to the end of a line, and at most `limit` bytes. A long line comes in pieces.

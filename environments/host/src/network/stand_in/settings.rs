@@ -49,7 +49,10 @@ impl Settings {
 
     /// Returns the names without a `*`, and their addresses.
     pub fn fixed_names(&self) -> impl Iterator<Item = (&String, Ipv4Addr)> {
-        (self.names.iter().filter(|name| !name.contains('*'))).zip((0..).map_while(address))
+        self.names
+            .iter()
+            .filter(|name| !name.contains('*'))
+            .zip((0..).map_while(address))
     }
 }
 

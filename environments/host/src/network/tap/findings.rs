@@ -200,7 +200,8 @@ impl Findings {
 
     pub(super) fn announce(&mut self, fault: u32) {
         let caught = self.caught_steps.get(&fault).cloned();
-        (self.ready).extend(caught.map(|(_, to, step)| Finding::StepCaught(to, step)));
+        self.ready
+            .extend(caught.map(|(_, to, step)| Finding::StepCaught(to, step)));
     }
 
     pub(super) fn add_step(&mut self, to: SocketAddr, mut step: StepEvent, is_refused: bool) {
@@ -279,7 +280,8 @@ impl Findings {
         self.all_steps.refill(now);
         if now >= self.next_merge {
             self.next_merge = now + MERGE_PERIOD;
-            (self.ready).extend(self.merging.drain(..).map(|(to, write)| Finding::Wrote(to, write)));
+            self.ready
+                .extend(self.merging.drain(..).map(|(to, write)| Finding::Wrote(to, write)));
         }
         if now >= self.next_losses {
             for (count, what) in [

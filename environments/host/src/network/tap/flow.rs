@@ -161,7 +161,10 @@ impl Streams {
             (false, Some(received)) => (received, Some(&self.sent), Direction::ToClient, packet.latest),
             (false, None) => return true,
         };
-        if (segment.acknowledged).is_some_and(|number| other.is_none_or(|other| other.has_missed(number))) {
+        if segment
+            .acknowledged
+            .is_some_and(|number| other.is_none_or(|other| other.has_missed(number)))
+        {
             return false;
         }
         own.push(segment, |bytes| {

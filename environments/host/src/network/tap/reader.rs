@@ -40,7 +40,9 @@ impl Reader {
 
     /// Notes a connection that the host had opened when the tap began.
     pub fn add_older(&mut self, port: u16, server: SocketAddr, now: Nanos) {
-        (self.flows.entry((port, server))).or_insert_with(|| Flow::new(server, None, now));
+        self.flows
+            .entry((port, server))
+            .or_insert_with(|| Flow::new(server, None, now));
     }
 
     pub fn read(&mut self, packet: Packet) {
@@ -125,6 +127,8 @@ impl Reader {
 
     /// Ends the connections that were reset. All packets up to `now` must have been read.
     pub fn expire(&mut self, now: Nanos) {
-        (self.flows.values_mut()).for_each(|flow| flow.expire(now, &mut self.listener));
+        self.flows
+            .values_mut()
+            .for_each(|flow| flow.expire(now, &mut self.listener));
     }
 }

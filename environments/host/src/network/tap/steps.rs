@@ -83,7 +83,11 @@ impl Steps {
         let fits =
             |(step, _): &(StepEvent, bool)| step.step.eq_ignore_ascii_case(name) || (name == "*" && !step.is_work);
         let is_wanted = |id: &&u64| self.open.get(id).is_some_and(fits);
-        let Some((step, can_refuse)) = (self.completed.iter().find(is_wanted)).and_then(|id| self.open.get_mut(id))
+        let Some((step, can_refuse)) = self
+            .completed
+            .iter()
+            .find(is_wanted)
+            .and_then(|id| self.open.get_mut(id))
         else {
             return false;
         };

@@ -32,5 +32,8 @@ pub(super) fn signal(view: View) -> Option<Signal> {
     let is_shared = |it: &Signal| it.reigns(view).iter().filter(|reign| reign.is_open()).count() == view.hosts.len();
     let moved = holders.iter().filter(|(_, hosts)| hosts.len() > 1);
     let movable = holders.iter().filter(|_| owners.len() == 1);
-    (moved.chain(movable).map(|(address, _)| of_address(address))).find(|signal| !is_shared(signal))
+    moved
+        .chain(movable)
+        .map(|(address, _)| of_address(address))
+        .find(|signal| !is_shared(signal))
 }

@@ -70,7 +70,9 @@ pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
     }
     let starts = match (&signal.field, &signal.observe.elected) {
         (None, Some(elected)) => timeline.matches(elected),
-        _ => (timeline.reigns.chunk_by(|a, b| a.host == b.host))
+        _ => timeline
+            .reigns
+            .chunk_by(|a, b| a.host == b.host)
             .map(|own| (own[0].start, own[0].host))
             .collect::<Vec<_>>(),
     };
@@ -92,7 +94,8 @@ fn unnamed_locks(timeline: &Timeline, keys: usize) -> Option<Lock> {
 
 pub(super) fn contains_word(key: &str, word: &str) -> bool {
     let is_edge = |next: Option<char>, own: Option<char>| {
-        (next.zip(own)).is_none_or(|(a, b)| !a.is_alphanumeric() || a.is_numeric() != b.is_numeric())
+        next.zip(own)
+            .is_none_or(|(a, b)| !a.is_alphanumeric() || a.is_numeric() != b.is_numeric())
     };
     key.match_indices(word).any(|(at, _)| {
         is_edge(key[..at].chars().next_back(), word.chars().next())

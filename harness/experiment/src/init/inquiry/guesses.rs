@@ -19,10 +19,15 @@ const MAX_GUESSES: usize = 12;
 /// its servers may still start. `probes` are in the order of preference.
 pub(super) fn of_known_server(view: View, probes: &[Probe]) -> Option<Vec<Signal>> {
     let mut found: Vec<_> = probes.iter().filter_map(|probe| of_probe(probe, view)).collect();
-    let lines = (view.lines()).find_map(|(.., line)| known::lines(line).filter(|known| known.is_complete));
+    let lines = view
+        .lines()
+        .find_map(|(.., line)| known::lines(line).filter(|known| known.is_complete));
     found.extend(lines.map(Signal::of_library));
-    let answers =
-        |probe: &Probe| (view.hosts.iter()).any(|it| view.recording.fact(*it, probe, Fact::Address).is_some());
+    let answers = |probe: &Probe| {
+        view.hosts
+            .iter()
+            .any(|it| view.recording.fact(*it, probe, Fact::Address).is_some())
+    };
     let will_log = probes
         .iter()
         .any(|probe| known::is_complete(&probe.name) && answers(probe));
@@ -67,7 +72,9 @@ pub(super) fn add_correlated(signals: &mut Vec<Signal>, view: View, statements: 
                 .map(|it| (it.start, it.host, it.key))
                 .collect::<Vec<_>>()
         };
-        let signal = (episodes.iter()).fold(signal, |signal, episode| with_step_down(&signal, view, episode));
+        let signal = episodes
+            .iter()
+            .fold(signal, |signal, episode| with_step_down(&signal, view, episode));
         let is_known = |known: &Signal| known.is_released == signal.is_released && starts(known) == starts(&signal);
         match signals.iter().position(is_known) {
             // The grants show better than the words with which line a lock is released.
@@ -112,7 +119,10 @@ fn with_true_step_downs(timeline: &Timeline) -> Signal {
         .filter(is_kept)
         .collect();
     let is_in_reign = |(time, host): (Nanos, Name)| {
-        (timeline.reigns.iter()).any(|it| it.host == host && (it.start..it.end).contains(&time))
+        timeline
+            .reigns
+            .iter()
+            .any(|it| it.host == host && (it.start..it.end).contains(&time))
     };
     let mut of_leaders = timeline
         .view
@@ -203,7 +213,11 @@ pub(super) fn with_step_down(signal: &Signal, view: View, episode: &Episode) -> 
 fn with_step_down_of_leader(signal: &Signal, view: View, episode: &Episode) -> Signal {
     let timeline = Timeline::new(signal, view);
     let has_lost = timeline.successor(episode).is_some() || episode.target != episode.leader;
-    let reign = (timeline.reigns.iter().rev()).find(|it| it.host == episode.leader && it.start <= episode.start);
+    let reign = timeline
+        .reigns
+        .iter()
+        .rev()
+        .find(|it| it.host == episode.leader && it.start <= episode.start);
     let (Some(elected), Some(reign), true) = (&signal.observe.elected, reign, has_lost) else {
         return signal.clone();
     };
@@ -257,7 +271,12 @@ pub(super) fn add_work(signal: &mut Signal, lines: &[String], view: View, episod
 
 /// The error policy of Curator decides whether a suspension ends a reign, and only the work shows the policy.
 fn with_curator_policy(signal: &Signal, view: View) -> Result<Signal, String> {
-    if !(signal.observe.deposed.as_ref()).is_some_and(|it| it.contains(CURATOR_STEP_DOWN)) {
+    if !signal
+        .observe
+        .deposed
+        .as_ref()
+        .is_some_and(|it| it.contains(CURATOR_STEP_DOWN))
+    {
         return Ok(signal.clone());
     }
     let work = signal.observe.work.as_ref();
@@ -266,7 +285,10 @@ fn with_curator_policy(signal: &Signal, view: View) -> Result<Signal, String> {
     let work = timeline.matches(work);
     let suspensions = timeline.matches(CURATOR_SUSPENSION);
     let works_on = |&(since, host): &(Nanos, Name)| {
-        let reign = (timeline.reigns.iter()).find(|it| it.host == host && (it.start..it.end).contains(&since));
+        let reign = timeline
+            .reigns
+            .iter()
+            .find(|it| it.host == host && (it.start..it.end).contains(&since));
         let is_inside = |time| reign.is_some_and(|it| (since + TOLERANCE..it.end).contains(time));
         work.iter().any(|(time, other)| *other == host && is_inside(time))
     };

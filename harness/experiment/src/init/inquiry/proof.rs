@@ -27,11 +27,16 @@ impl<'a> Timeline<'a> {
 
     /// Returns the newest reign, if the replicas take turns or if it still lasts.
     pub fn leader(&self) -> Option<&Reign> {
-        (self.reigns.iter().rev()).find(|reign| reign.is_open() || self.signal.is_released)
+        self.reigns
+            .iter()
+            .rev()
+            .find(|reign| reign.is_open() || self.signal.is_released)
     }
 
     fn held_at(&self, host: Name, time: Nanos) -> impl Iterator<Item = &Reign> {
-        (self.reigns.iter()).filter(move |it| it.host == host && it.start <= time && time <= it.end)
+        self.reigns
+            .iter()
+            .filter(move |it| it.host == host && it.start <= time && time <= it.end)
     }
 
     /// Returns the first reign that another host began because of the fault.
@@ -67,7 +72,9 @@ impl<'a> Timeline<'a> {
         self.reigns.iter().enumerate().find_map(|(n, new)| {
             let time = new.start + tolerance;
             let lasts = |it: &Reign| it.end > time && time <= self.view.now();
-            let rivals = (self.reigns[..=n].iter()).filter(|it| it.key == new.key && lasts(it) && counts(it, time));
+            let rivals = self.reigns[..=n]
+                .iter()
+                .filter(|it| it.key == new.key && lasts(it) && counts(it, time));
             let hosts: Vec<_> = rivals.map(|reign| reign.host).collect();
             (hosts.len() > self.signal.holders).then_some(hosts)
         })
@@ -81,7 +88,10 @@ impl<'a> Timeline<'a> {
     /// Returns the times and the hosts of the lines that match `pattern`.
     pub fn matches(&self, pattern: &str) -> Vec<(Nanos, Name)> {
         let regex = compile("work", pattern).ok();
-        let lines = (self.view.lines()).filter(|(.., line)| regex.as_ref().is_some_and(|it| it.is_match(line)));
+        let lines = self
+            .view
+            .lines()
+            .filter(|(.., line)| regex.as_ref().is_some_and(|it| it.is_match(line)));
         lines.map(|(time, host, _)| (time, host)).collect()
     }
 
@@ -126,7 +136,9 @@ impl<'a> Timeline<'a> {
     pub fn fault_free_crowd(&self, period: Range<Nanos>, episodes: &[Episode]) -> Option<String> {
         let is_disturbed = |host: Name, time: Nanos| {
             let is_hit = |it: &Episode| it.leader == host || it.target != it.leader;
-            (episodes.iter()).any(|it| is_hit(it) && (it.start..it.end + TOLERANCE).contains(&time))
+            episodes
+                .iter()
+                .any(|it| is_hit(it) && (it.start..it.end + TOLERANCE).contains(&time))
         };
         let hosts = self.crowd(TOLERANCE, |reign, time| {
             period.contains(&time) && !is_disturbed(reign.host, time)

@@ -179,7 +179,10 @@ impl<'a> View<'a> {
     }
 
     pub fn entries(self) -> impl DoubleEndedIterator<Item = &'a (Nanos, Name, Entry)> {
-        (self.recording.entries.iter()).filter(move |(_, host, _)| self.hosts.contains(host))
+        self.recording
+            .entries
+            .iter()
+            .filter(move |(_, host, _)| self.hosts.contains(host))
     }
 
     pub fn grants(self) -> impl Iterator<Item = &'a Grant> + Clone {

@@ -84,7 +84,10 @@ fn each_recording_gives_its_plan() {
     let check = |(name, texts): (&String, &Vec<String>)| {
         let found = result(&folder.join(format!("{name}.jsonl.zst")));
         let (plan, _) = found.split_once("\nchoice 1").unwrap_or((&found, ""));
-        let holds = |text: &&str| (text.strip_prefix('!')).map_or(found.contains(*text), |it| !plan.contains(it));
+        let holds = |text: &&str| {
+            text.strip_prefix('!')
+                .map_or(found.contains(*text), |it| !plan.contains(it))
+        };
         let is_accused = texts.iter().any(|it| it.contains("verdict Invalid"));
         let mut texts = texts
             .iter()

@@ -134,9 +134,9 @@ impl TickSurvey {
             None => statements.clone(),
         };
         // A line of several replicas can also be that of a scheduler which then fails to get the lock.
-        let (mut starts, shared): (Vec<_>, Vec<_>) = (starts
-            .extract_if(.., |(_, lines)| lines.iter().all(|it| it.delay < DELAY)))
-        .partition(|(_, lines)| named.is_some() || lines.len() == TICKS);
+        let (mut starts, shared): (Vec<_>, Vec<_>) = starts
+            .extract_if(.., |(_, lines)| lines.iter().all(|it| it.delay < DELAY))
+            .partition(|(_, lines)| named.is_some() || lines.len() == TICKS);
         ranking::sort_jobs(&mut starts, |(_, lines)| says(lines));
         let others = starts.iter().skip(1).chain(&shared).take(MAX_OTHERS);
         let mut finding = Finding {

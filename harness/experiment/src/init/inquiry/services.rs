@@ -113,7 +113,9 @@ pub(super) fn services(members: &[Member], recording: &Recording, probes: &[Prob
                 .filter(|stem| !stem.is_empty())
                 .unwrap_or(group[0].name.clone()),
             hosts: group.iter().map(|member| member.host).collect(),
-            proxies: (members.iter().filter(|a| group.iter().any(|b| is_in_front_of(a, b))))
+            proxies: members
+                .iter()
+                .filter(|a| group.iter().any(|b| is_in_front_of(a, b)))
                 .map(|member| member.host)
                 .collect(),
         }

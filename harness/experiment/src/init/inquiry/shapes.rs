@@ -159,7 +159,7 @@ impl<'a> Statements<'a> {
         let mut found: Vec<_> = stated
             .filter_map(|(pattern, statement)| {
                 let plain = Signal::of_lines(pattern.clone(), None, Rank::Stated);
-                (self.turns(&plain, statement))
+                self.turns(&plain, statement)
                     .or_else(|| self.keys(statement))
                     .or_else(|| self.with_losses(plain.clone()))
                     .or_else(|| self.semaphore(plain))

@@ -237,9 +237,13 @@ impl Signal {
             if read.is_deposed && patterns.deposes_all(line) {
                 replay.end(host, None, time);
             } else if read.is_deposed {
-                (keys(SignalKey::Deposed).iter()).for_each(|key| replay.end(host, Some(key), time));
+                keys(SignalKey::Deposed)
+                    .iter()
+                    .for_each(|key| replay.end(host, Some(key), time));
             } else if read.elected.is_some() {
-                (keys(SignalKey::Elected).iter()).for_each(|key| replay.begin(host, key, time));
+                keys(SignalKey::Elected)
+                    .iter()
+                    .for_each(|key| replay.begin(host, key, time));
             }
         }
     }

@@ -41,9 +41,13 @@ impl Survey {
 
     /// Returns the value that a field had at the time `end`, and since when.
     pub fn value(&self, host: Name, field: (&str, &Selector), end: Nanos) -> Option<(Nanos, &str)> {
-        (self.of(host, Nanos::ZERO..end).rev()).find_map(|(time, observation)| match observation {
-            Observation::Field { url, place, value } if (url.as_str(), place) == field => Some((*time, value.as_str())),
-            _ => None,
-        })
+        self.of(host, Nanos::ZERO..end)
+            .rev()
+            .find_map(|(time, observation)| match observation {
+                Observation::Field { url, place, value } if (url.as_str(), place) == field => {
+                    Some((*time, value.as_str()))
+                }
+                _ => None,
+            })
     }
 }

@@ -16,7 +16,11 @@ fn survey(entries: impl IntoIterator<Item = (u64, &'static str, Observation)>) -
     };
     let started = ["c1", "c2", "c3"].map(|host| (0, host, line("INFO waiting for the lease")));
     for (time, host, observation) in started.into_iter().chain(entries) {
-        (survey.observations.entry(name(host)).or_default()).push((Nanos::secs(time), observation));
+        survey
+            .observations
+            .entry(name(host))
+            .or_default()
+            .push((Nanos::secs(time), observation));
     }
     survey
 }

@@ -282,7 +282,8 @@ impl Trial {
                 .all(|(known, _)| known.describe() != signal.describe())
         });
         // A database logs many lines about its first start.
-        (self.signals).retain(|signal| self.service.kind != Kind::Database || signal.rank >= Rank::Stated);
+        self.signals
+            .retain(|signal| self.service.kind != Kind::Database || signal.rank >= Rank::Stated);
     }
 
     fn plan_tasks(&mut self, view: View) {
@@ -460,7 +461,11 @@ impl Trial {
     fn learned(&self, signal: &Signal, episode: &Episode, view: View) -> Signal {
         // A leader can step down in a partition, although the server keeps its session until the outage.
         let is_continued = |it: &&Episode| it.kind == Partition && it.leader == episode.leader;
-        let partition = (self.tests.last().filter(is_continued)).filter(|_| episode.target != episode.leader);
+        let partition = self
+            .tests
+            .last()
+            .filter(is_continued)
+            .filter(|_| episode.target != episode.leader);
         let start = partition.unwrap_or(episode).start;
         match self.proof_start {
             None => with_step_down(

@@ -148,7 +148,10 @@ impl Model {
                 self.log(host, program.lost, lease as u64);
             }
         } else if self.fault.is_none() && self.tick.is_multiple_of(5) {
-            (self.stale.clone().into_iter()).for_each(|(host, _)| self.log(host, program.work, 0));
+            self.stale
+                .clone()
+                .into_iter()
+                .for_each(|(host, _)| self.log(host, program.work, 0));
         }
     }
 

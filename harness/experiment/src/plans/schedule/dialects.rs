@@ -86,13 +86,17 @@ impl Reading {
     }
 
     fn is_before_last(&self, day: Date) -> bool {
-        (self.days_before_last).is_none_or(|days| day.days_in_month() - day.day() == days)
+        self.days_before_last
+            .is_none_or(|days| day.days_in_month() - day.day() == days)
     }
 
     /// Whether the day and the weekday match. All dialects agree about the other fields.
     pub fn has_day(&self, day: Date) -> bool {
         let weekday = croner::Weekday::from_days_from_sunday(day.weekday().to_sunday_zero_offset() as u32);
-        let found = (self.cron.pattern).day_match(day.year().into(), day.month() as u32, day.day() as u32, weekday);
+        let found = self
+            .cron
+            .pattern
+            .day_match(day.year().into(), day.month() as u32, day.day() as u32, weekday);
         found.unwrap_or(false) && self.is_before_last(day)
     }
 
@@ -226,7 +230,9 @@ impl Expression {
         };
         // Only Quartz has both a year and `?`, or `L` as a weekday.
         let is_quartz = Dialect::Quartz.accepts(&fields) && (fields.len() == 7 || fields[WEEKDAY] == "L");
-        let dialect = (dialect.or(zone.map(|_| Dialect::Cron))).or(is_quartz.then_some(Dialect::Quartz));
+        let dialect = dialect
+            .or(zone.map(|_| Dialect::Cron))
+            .or(is_quartz.then_some(Dialect::Quartz));
         let reading = Reading::new(&fields, dialect.unwrap_or(Dialect::Cron)).map_err(invalid)?;
         let others = PREFIXES.iter().filter(|it| dialect.is_none() && it.1 != Dialect::Cron);
         let rivals = others

@@ -74,7 +74,10 @@ impl Schedule {
     }
 
     fn nearest(&self, time: i64, side: Side) -> Option<i64> {
-        let tick = (self.expression.reading).nearest(&self.local(time), side, ZonedDateTime::date)?;
+        let tick = self
+            .expression
+            .reading
+            .nearest(&self.local(time), side, ZonedDateTime::date)?;
         Some(tick.timestamp().as_second())
     }
 
@@ -134,7 +137,9 @@ impl Schedule {
             .filter(|_| change.is_some() && !is_frequent)
             .and_then(|previous| {
                 let day_of = |time: &DateTime| time.date();
-                (self.expression.reading).nearest(&self.local(previous).datetime(), Side::After, day_of)
+                self.expression
+                    .reading
+                    .nearest(&self.local(previous).datetime(), Side::After, day_of)
             });
         let local = stated.unwrap_or(self.local(due).datetime());
         let meanings = change

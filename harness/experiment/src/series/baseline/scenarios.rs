@@ -58,12 +58,13 @@ impl KnownAnomaly {
 
 impl Baseline {
     fn entries<'a>(&'a self, name: &'a str, scenario: Option<&'a str>) -> impl Iterator<Item = &'a KnownScenario> {
-        (self.scenario.iter())
+        self.scenario
+            .iter()
             .filter(move |it| it.name == name && scenario.is_none_or(|scenario| it.scenario == scenario))
     }
 
     fn lists(&self, plan: &Plan, kind: &FindingKind) -> bool {
-        (self.anomaly).contains(&KnownAnomaly::of_kind(
+        self.anomaly.contains(&KnownAnomaly::of_kind(
             &plan.system,
             &plan.mutant,
             &kind.checker,
@@ -90,7 +91,10 @@ impl Baseline {
 
     /// Returns whether this kind of anomaly is known in any run of a search.
     pub(crate) fn knows_in_search(&self, plan: &Plan, kind: &FindingKind) -> bool {
-        self.lists(plan, kind) || (self.entries(&plan.name, None)).any(|it| it.anomalies.contains(&kind.to_string()))
+        self.lists(plan, kind)
+            || self
+                .entries(&plan.name, None)
+                .any(|it| it.anomalies.contains(&kind.to_string()))
     }
 
     /// Returns the seconds above which a failover or an outage is slower: the longest known one, plus the spread.

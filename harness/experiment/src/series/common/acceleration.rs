@@ -163,7 +163,10 @@ impl<'a> Accelerator<'a> {
 
     /// Returns `true` while a repetition tries to prove a violation.
     pub fn awaits_violation(&self) -> bool {
-        (self.kinds().pending.iter()).any(|(kind, _)| kind.severity == Severity::Violation)
+        self.kinds()
+            .pending
+            .iter()
+            .any(|(kind, _)| kind.severity == Severity::Violation)
     }
 
     fn counts(&self, run: &FinishedRun, finding: &Finding) -> bool {

@@ -28,7 +28,9 @@ fn is_sorted(name: &str, table: &Value) -> bool {
     let (Some(unsorted), Some(table)) = (unsorted_keys(name), table.as_object()) else {
         return false;
     };
-    (table.iter()).any(|(key, value)| !unsorted.split(' ').any(|known| known == key) || is_sorted(key, value))
+    table
+        .iter()
+        .any(|(key, value)| !unsorted.split(' ').any(|known| known == key) || is_sorted(key, value))
 }
 
 fn section(name: &str, table: impl Serialize) -> String {

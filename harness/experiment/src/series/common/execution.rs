@@ -68,5 +68,6 @@ impl SearchOutcome {
 /// `counted` are the severities of the findings that no baseline excuses.
 pub fn exit_code_of_runs(outcome: &SearchOutcome, counted: Vec<Severity>, runs: &RunExecutor, is_unknown: bool) -> u8 {
     let results = crate::exit_code::results_of_series(counted.into_iter(), is_unknown);
-    (runs.fail_on).exit_code_of_work(&results, runs.was_interrupted(), outcome.first_failure.is_some())
+    runs.fail_on
+        .exit_code_of_work(&results, runs.was_interrupted(), outcome.first_failure.is_some())
 }

@@ -91,12 +91,17 @@ impl CorpusFiles {
 
 /// Atomically writes a file, and creates its folder if necessary.
 pub fn save_json(path: &Path, value: &impl serde::Serialize) -> Result<(), Error> {
-    let (folder, name) = (path.parent().zip(path.file_name())).expect("the path has a folder and a name");
+    let (folder, name) = path
+        .parent()
+        .zip(path.file_name())
+        .expect("the path has a folder and a name");
     let failed = |e| Error::harness_error(format!("failed to create {}: {e}", folder.display()));
     std::fs::create_dir_all(folder).map_err(failed)?;
     let text = serde_json::to_string(value).expect("serialization to JSON cannot fail");
     let folder = RunDir { path: folder.into() };
-    (folder.write(&name.to_string_lossy(), &text)).map_err(Error::harness_error)
+    folder
+        .write(&name.to_string_lossy(), &text)
+        .map_err(Error::harness_error)
 }
 
 #[cfg(test)]

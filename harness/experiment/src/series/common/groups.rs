@@ -61,7 +61,11 @@ pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Membe
     let seen = &run.observation;
     let has_verdict = run.validity_without_idle_kinds.unwrap_or(seen.validity) < Validity::Unknown;
     let is_clean = has_verdict && seen.failure.is_none() && seen.findings.iter().all(|it| it.kind.brief);
-    let folder = (run.folder.as_ref().filter(|_| is_clean)).map(|it| it.path().join(&plan.name).join("latest"));
+    let folder = run
+        .folder
+        .as_ref()
+        .filter(|_| is_clean)
+        .map(|it| it.path().join(&plan.name).join("latest"));
     let Some((Ok(Run { history, verdicts, .. }), folder)) = folder.map(|folder| (harness.check(&folder), folder))
     else {
         return Vec::new();

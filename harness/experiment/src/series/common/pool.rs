@@ -124,7 +124,8 @@ impl Pool<'_, '_, '_> {
     /// Records a run. Returns whether the series must end, and the folder of the run if it was stored.
     pub fn record(&mut self, plan: &Plan, confirmed: Confirmed) -> Result<(bool, Option<PathBuf>), Error> {
         self.hosts.timetable.note_end(&confirmed.run);
-        (self.budget).evaluate_run(self.search, self.runs, plan, confirmed, self.on_run)
+        self.budget
+            .evaluate_run(self.search, self.runs, plan, confirmed, self.on_run)
     }
 
     /// Returns a run that could not start as a failed run. If the next runs can avoid its fate, it does not count.
@@ -176,7 +177,9 @@ impl Queue for Supply<'_, '_, '_, '_> {
 
     fn receive(&mut self, job: Job, output: Output) -> Result<bool, Error> {
         if let Ok(Some(confirmed)) = &output {
-            (self.pool.hosts).note_unconfirmed(confirmed, matches!(job.1, Purpose::Group(_)));
+            self.pool
+                .hosts
+                .note_unconfirmed(confirmed, matches!(job.1, Purpose::Group(_)));
         }
         self.supplier.receive(&mut self.pool, job, output)
     }
@@ -202,7 +205,8 @@ pub fn run_on_hosts(
     let forecast = &Mutex::new(Forecast::new(supplier.estimate(hosts, runs), Instant::now()));
     let other_load = if runs.follows_load { other_load() } else { 0.0 };
     if other_load >= NOTABLE_LOAD {
-        (runs.harness).report(Progress::Busy(other_load * f64::from(available_cpu_count())));
+        runs.harness
+            .report(Progress::Busy(other_load * f64::from(available_cpu_count())));
     }
     let pool = Pool {
         hosts,

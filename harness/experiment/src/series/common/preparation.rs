@@ -41,9 +41,14 @@ impl<'a> Series<'a> {
         let timestamp = run_store::format_timestamp(SystemTime::now());
         let (written, plan) = complete(harness, written, &options)?;
         let mut search = new_search(&harness.registry, &plan, options.strategy)?;
-        let folder = (options.corpus.clone()).filter(|_| options.strategy == SearchStrategy::Guided);
+        let folder = options
+            .corpus
+            .clone()
+            .filter(|_| options.strategy == SearchStrategy::Guided);
         let corpus = folder.map(|folder| CorpusFiles::new(folder, &plan, options.shard));
-        (corpus.iter()).try_for_each(|files| files.read_into(&mut search.corpus))?;
+        corpus
+            .iter()
+            .try_for_each(|files| files.read_into(&mut search.corpus))?;
         Ok(Series {
             runs: RunExecutor::new(harness, &plan, options.jobs, &options.fail_on)?,
             written,
@@ -91,7 +96,10 @@ impl<'a> Series<'a> {
     ) -> Result<Explored, Error> {
         let options = &self.options;
         let budget = Budget {
-            runs: (options.shard.unwrap_or(Shard::WHOLE)).assigned_run_count(options.runs.unwrap_or(u64::MAX)),
+            runs: options
+                .shard
+                .unwrap_or(Shard::WHOLE)
+                .assigned_run_count(options.runs.unwrap_or(u64::MAX)),
             time: self.options.time,
             stops_at: &|kind| options.is_goal(kind),
             sought,
@@ -130,7 +138,9 @@ fn complete(harness: &Harness, written: &Plan, options: &SeriesOptions) -> Resul
         plan.speed = Some(Speed::REAL);
     }
     let seed = plan.seed.unwrap_or_else(run::random_seed);
-    let seed = (options.shard).map_or(seed, |shard| seed::derive_seed(seed, &format!("shard {shard}")));
+    let seed = options
+        .shard
+        .map_or(seed, |shard| seed::derive_seed(seed, &format!("shard {shard}")));
     plan.seed = Some(seed);
     Ok((written, plan))
 }

@@ -113,14 +113,19 @@ impl Setting {
             built_in.unwrap_or_else(|| plan.service_of(host).unwrap_or(other).to_string())
         };
         let mut stage = Stage::new(&header, role_of);
-        stage.knows_main_server = (system.triggers(plan).iter()).any(|(event, _)| *event == Trigger::ServerElected);
+        stage.knows_main_server = system
+            .triggers(plan)
+            .iter()
+            .any(|(event, _)| *event == Trigger::ServerElected);
         stage.processes = process_names(plan, system, None).into_iter().collect();
         let plan = plan.clone();
         Setting { stage, header, plan }
     }
 
     fn recovery(&self) -> Nanos {
-        (self.header.guarantee_time_bound(Guarantee::Recovery)).unwrap_or(Nanos::secs(30))
+        self.header
+            .guarantee_time_bound(Guarantee::Recovery)
+            .unwrap_or(Nanos::secs(30))
     }
 
     /// Returns the plan in which `script` replaces all faults. Its time limit leaves room for slow recoveries.
@@ -191,7 +196,7 @@ impl Setting {
         }
         plan.time_limit += fault_free;
         plan.seed = Some(seed);
-        (plan.deploy.promises).extend(
+        plan.deploy.promises.extend(
             cases
                 .iter()
                 .flat_map(|case| self.excused_promises(case.scenario.excuse)),
@@ -242,7 +247,13 @@ impl Setting {
             return Vec::new();
         };
         // Tokens exist to keep the order of the writes when a lock ends early.
-        let has_tokens = (self.header.plan.deploy.write_patterns().iter()).any(|it| has_group(it, "token"));
+        let has_tokens = self
+            .header
+            .plan
+            .deploy
+            .write_patterns()
+            .iter()
+            .any(|it| has_group(it, "token"));
         let promises = self.header.promises.iter();
         let promises = promises.filter(|it| !has_tokens || it.guarantee != Guarantee::OrderedEffects);
         let strict = promises.filter(|it| EXCUSABLE.contains(&it.guarantee) && !it.holds.excludes(excuse));

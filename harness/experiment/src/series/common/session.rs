@@ -116,7 +116,8 @@ pub struct Budget<'a> {
 impl Budget<'_> {
     /// Returns the time after which no run starts, if the search starts now.
     fn deadline(&self) -> Option<Instant> {
-        (self.time).and_then(|time| Instant::now().checked_add(Duration::from(time)))
+        self.time
+            .and_then(|time| Instant::now().checked_add(Duration::from(time)))
     }
 
     /// Executes runs in batches until a limit is reached, or until the user interrupts the search.
@@ -189,7 +190,9 @@ impl Budget<'_> {
         on_run: &mut RunFinishedCallback,
     ) -> Result<(bool, Option<PathBuf>), Error> {
         let findings = &run.run.observation.findings;
-        let sought = (self.sought).filter(|sought| findings.iter().any(|it| sought.kinds.contains(&it.kind)));
+        let sought = self
+            .sought
+            .filter(|sought| findings.iter().any(|it| sought.kinds.contains(&it.kind)));
         run.is_needed |= sought.is_some();
         let Recorded { new, folder } = on_run(search, runs, plan, run)?;
         let is_found = sought

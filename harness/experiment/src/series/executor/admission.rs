@@ -223,7 +223,9 @@ mod tests {
     fn a_costly_start_and_other_programs_lower_the_number_of_clusters() {
         let most = |shares: &[f64], threads| {
             let mut cost = Cost::default();
-            (shares.iter()).for_each(|busy| cost.add(threads, *busy, 2, Duration::from_secs(1)));
+            shares
+                .iter()
+                .for_each(|busy| cost.add(threads, *busy, 2, Duration::from_secs(1)));
             (1..100).take_while(|n| cost.allows(*n)).count()
         };
         assert_eq!(most(&[0.2; 4], 1.0), 9);

@@ -31,7 +31,8 @@ impl ChildRun<'_> {
     /// Starts the process, and waits for its exit. Returns `None` if it was stopped at its time limit. If this thread
     /// ends first, the kernel sends SIGTERM to the process.
     pub fn execute(mut self, binary: &Path, stop: &Cancellation) -> anyhow::Result<Option<ExitStatus>> {
-        (self.arguments).extend(["--json".into(), "--store".into(), self.store.display().to_string()]);
+        self.arguments
+            .extend(["--json".into(), "--store".into(), self.store.display().to_string()]);
         let streams = StdioFiles {
             lock_file: self.lock.try_clone()?,
             out: File::create(self.stdout)?,

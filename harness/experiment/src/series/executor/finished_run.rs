@@ -186,7 +186,10 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
             || it.checker == STEPS
             || it.measurements.iter().any(|it| it.name == IDLE_CLOCK_JUMPS)
     };
-    let has_stalled = (history.events.iter()).any(|event| matches!(event.body, Body::Stalled { .. }));
+    let has_stalled = history
+        .events
+        .iter()
+        .any(|event| matches!(event.body, Body::Stalled { .. }));
     let observation = observer.finish(verdicts, script.clone(), None);
     let first_fault = history.events.iter().find(|it| matches!(it.body, Body::Fault(_)));
     let is_early = |kind: &FindingKind| {
@@ -229,7 +232,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
                 .iter()
                 .all(|it| it.validity != Validity::Unknown || is_untested(it)),
         why_unknown: unknown.map(|verdict| verdict.summary).unwrap_or_default(),
-        has_step_down_line: (history.events.iter()).any(|it| {
+        has_step_down_line: history.events.iter().any(|it| {
             matches!(
                 it.body,
                 Body::Pattern {
@@ -239,7 +242,9 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
                 }
             )
         }),
-        doubts_signals: (verdicts.iter()).any(|it| it.checker == "signals" && it.validity == Validity::Unknown),
+        doubts_signals: verdicts
+            .iter()
+            .any(|it| it.checker == "signals" && it.validity == Validity::Unknown),
         validity_without_idle_kinds,
         reading,
         steps: Learned::of(&judged.history.header, &judged.history.events),

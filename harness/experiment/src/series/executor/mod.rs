@@ -159,7 +159,8 @@ impl<'a> RunExecutor<'a> {
             match plan.environment {
                 _ if self.is_late() || stop.was_interrupted() || self.was_interrupted() => Ok(None),
                 Environment::Sim => simulate(self.harness, plan),
-                _ => (self.try_on_hosts(plan, stop, None))
+                _ => self
+                    .try_on_hosts(plan, stop, None)
                     .or_else(|refusal| self.failure_of_refused_run(refusal).map(Some)),
             }
         })?;
@@ -316,7 +317,11 @@ impl<'a> RunExecutor<'a> {
         };
         let status = child.execute(&self.harness.binary()?, stop)?;
         let killed = "the run was killed, or has exceeded its time limit";
-        let why = || (child::read_error(&stdout).or_else(|| child::read_text(&stderr))).unwrap_or(killed.into());
+        let why = || {
+            child::read_error(&stdout)
+                .or_else(|| child::read_text(&stderr))
+                .unwrap_or(killed.into())
+        };
         Ok(match status.and_then(|status| u8::try_from(status.code()?).ok()) {
             Some(0 | exit_code::PROMISE_VIOLATED | exit_code::UNKNOWN_VERDICT) => None,
             Some(exit_code::USAGE_ERROR) => Some(Error::usage_error(why())),
@@ -385,7 +390,11 @@ pub fn execute_in_thread(
     is_cancelled: fn(&Cancellation) -> bool,
     is_finished: &dyn Fn(&Event) -> bool,
 ) -> Result<Run, Error> {
-    let execute = || (harness.prepare(plan, RunOptions::default())?).run_silently(store, is_cancelled, is_finished);
+    let execute = || {
+        harness
+            .prepare(plan, RunOptions::default())?
+            .run_silently(store, is_cancelled, is_finished)
+    };
     // The panic hook has printed the message and its place.
     catch_unwind(AssertUnwindSafe(execute)).unwrap_or_else(|_| Err(Error::harness_error("the run has panicked")))
 }

@@ -19,7 +19,9 @@ pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -
     let of_writes = verdicts
         .iter()
         .filter(|it| it.checker.parse::<WriteFault>().is_ok() || it.checker == STEPS);
-    (of_writes.map(|it| it.summary.clone()).chain(of_figures))
+    of_writes
+        .map(|it| it.summary.clone())
+        .chain(of_figures)
         .chain(forced)
         .chain(have_all_crashed(header, verdicts).then(|| "each replica exited, and needed a restart".into()))
         .chain(may_miss_job(&header.plan).then(|| "the job may have ended before the fault: add finished".into()))

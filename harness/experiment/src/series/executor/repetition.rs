@@ -28,7 +28,10 @@ impl Tally {
         let is_hit = shows == Some(true);
         let seen = &run.observation;
         let interest = |is_hit: bool, run: &FinishedRun| (is_hit, (!is_hit).then_some(run.observation.validity));
-        let best = (self.example.as_ref()).map(|(_, best)| interest(self.rate.hits > 0, best));
+        let best = self
+            .example
+            .as_ref()
+            .map(|(_, best)| interest(self.rate.hits > 0, best));
         let counts = is_hit || (shows.is_some() && seen.failure.is_none() && seen.validity != Validity::Unknown);
         self.rate.hits += u32::from(is_hit);
         self.rate.runs += u32::from(counts);

@@ -49,7 +49,8 @@ impl RunExecutor<'_> {
             (Some(why), Some(command)) => {
                 self.harness.report(Progress::Restoring { why: &why });
                 let after = |why| format!("also after the command restore, {why}");
-                (restore(command).err())
+                restore(command)
+                    .err()
                     .or_else(|| obstacle(&self.execute_on_hosts(&fault_free, stop, None)).map(after))
             }
         };

@@ -197,7 +197,9 @@ fn conclude(harness: &Harness, dir: RunDir, plan: &MatrixPlan, matrix: Matrix, b
     MatrixOutcome {
         exit_code: plan.fail_on.exit_code_of_work(&results, is_interrupted, has_failed),
         coverage: record::total_coverage(&dir.path, plan),
-        shard_links: (plan.shard).map(|shard| format!("shard-{}-*-of-{}", plan.fingerprint(), shard.count)),
+        shard_links: plan
+            .shard
+            .map(|shard| format!("shard-{}-*-of-{}", plan.fingerprint(), shard.count)),
         dir: dir.path,
         matrix,
         ignored,
@@ -259,7 +261,8 @@ fn write_reports(dir: &RunDir, plan: &MatrixPlan, records: &FinishedRunRecords) 
     let matrix = Matrix {
         title: title.into_owned(),
         command: plan.shard.map_or(plan.command.clone(), |shard| {
-            (plan.command).replacen(" matrix ", &format!(" matrix --shard {shard} "), 1)
+            plan.command
+                .replacen(" matrix ", &format!(" matrix --shard {shard} "), 1)
         }),
         cells: plan.cells_of_shard().map(|cell| records.get(cell)).collect(),
     };

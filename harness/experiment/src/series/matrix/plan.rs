@@ -228,7 +228,7 @@ pub fn create_plan(registry: &Registry, args: &MatrixOptions) -> Result<MatrixPl
         cell.id = format!("{:03}-{}", number + 1, cell.id);
     }
     Ok(MatrixPlan {
-        command: (cells.iter()).fold(args.command.clone(), |command, cell| {
+        command: cells.iter().fold(args.command.clone(), |command, cell| {
             plan_file::masked_command(&command, &cell.secrets)
         }),
         seed,

@@ -49,7 +49,9 @@ impl<'a> Cells<'a> {
         };
         let result = schedule(&mut queue, interrupt, |cell, stop| {
             let began = Instant::now();
-            let exit = (self.run_cell(cell, stop)).unwrap_or_else(|e| RunProcessExit::NotStarted(format!("{e:#}")));
+            let exit = self
+                .run_cell(cell, stop)
+                .unwrap_or_else(|e| RunProcessExit::NotStarted(format!("{e:#}")));
             let is_interrupted = stop.was_interrupted() || interrupt.was_interrupted();
             record::finished_run_record(self.dir, cell, &exit, began.elapsed(), is_interrupted)
         });

@@ -260,7 +260,9 @@ impl FinishedRunRecords {
         file.write_all(cells.iter().map(line).collect::<String>().as_bytes())
             .and_then(|()| file.sync_data())
             .map_err(|e| Error::harness_error(format!("failed to write {}: {e}", self.path.display())))?;
-        (self.finished.borrow_mut()).extend(cells.iter().map(|&cell| (cell.id.clone(), cell.clone())));
+        self.finished
+            .borrow_mut()
+            .extend(cells.iter().map(|&cell| (cell.id.clone(), cell.clone())));
         Ok(())
     }
 

@@ -73,7 +73,9 @@ impl Conclusion {
     pub fn save(&mut self, series: &Series) {
         let store = &series.runs.harness.store;
         let name = &series.timestamp;
-        let file = (store.join(SEARCHES_FOLDER)).join(format!("{name}-{}.json", self.result.outcome.seed));
+        let file = store
+            .join(SEARCHES_FOLDER)
+            .join(format!("{name}-{}.json", self.result.outcome.seed));
         let saved: Result<(), Error> = save_json(&file, &self.result).and_then(|()| save_latest(store, &self.result));
         self.result.outcome.save_error = saved.err();
     }
@@ -83,7 +85,10 @@ impl Conclusion {
         self.save(series);
         let outcome = &mut self.result.outcome;
         // Most schedules of a search contain faults that miss their target, so single unknown verdicts are expected.
-        let is_unknown = (series.options.fail_on).lacks_verdicts(outcome.judged_runs(), outcome.summary.runs);
+        let is_unknown = series
+            .options
+            .fail_on
+            .lacks_verdicts(outcome.judged_runs(), outcome.summary.runs);
         outcome.exit_code = exit_code_of_runs(outcome, self.counted, &series.runs, is_unknown || self.is_incomplete);
         self.result
     }

@@ -20,7 +20,8 @@ pub fn save_latest(store: &Path, search: &ScoredSearch) -> Result<(), Error> {
         ))
     };
     let folder = RunDir { path };
-    (folder.write("scorecard.html", &render_html(card, &link)))
+    folder
+        .write("scorecard.html", &render_html(card, &link))
         .and_then(|()| folder.write("junit.xml", &card.to_junit_xml()))
         .map_err(Error::harness_error)
 }

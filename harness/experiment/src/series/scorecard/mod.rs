@@ -206,7 +206,7 @@ impl<'a> Card<'a> {
         others.retain(|it| is_selected(&it.row.scenario) || (steps.is_some() && is_learning_scenario(it)));
         // The first shard has the steps, so it needs their learning scenarios.
         let has_steps = setting.header.plan.obstacle_to_steps().is_none();
-        let own = (others.into_iter().enumerate()).filter(|(index, entry)| {
+        let own = others.into_iter().enumerate().filter(|(index, entry)| {
             shard.contains(if has_steps && is_learning_scenario(entry) {
                 0
             } else {
@@ -263,7 +263,7 @@ impl<'a> Card<'a> {
         let seed = seed::derive_seed(self.seed, &format!("{} {number}", entry.row.scenario));
         let prologue = self.prologue.iter().filter(|_| after_prologue);
         let cases: Vec<_> = prologue.chain([entry.case.as_ref()?]).collect();
-        (self.names).insert(
+        self.names.insert(
             seed,
             cases
                 .iter()
@@ -420,7 +420,9 @@ impl<'a> Card<'a> {
         entry.row.speed = self.is_fast.then(|| run.speed.mean().round() as u32);
         if entry.row.is_fault_free {
             let is_known = |it: &Finding| attempt.findings.iter().any(|own| own.kind == it.kind);
-            (entry.attempts).retain(|it| !(it.is_foreign && it.findings.iter().all(is_known)));
+            entry
+                .attempts
+                .retain(|it| !(it.is_foreign && it.findings.iter().all(is_known)));
             self.fault_free
                 .extend(attempt.findings.iter().map(|found| found.kind.clone()));
             // The checkers accuse nobody of a leader that is lost without a fault, and neither may the other rows.
@@ -479,7 +481,9 @@ impl<'a> Card<'a> {
         };
         // The command has the seed, so only the two parts of one run share it.
         let attempts = self.entries.iter_mut().flat_map(|entry| &mut entry.attempts);
-        (attempts.filter(|it| it.command == command)).for_each(|it| it.folder.clone_from(&folder));
+        attempts
+            .filter(|it| it.command == command)
+            .for_each(|it| it.folder.clone_from(&folder));
     }
 
     fn row(&self, index: usize) -> Row {
@@ -489,11 +493,15 @@ impl<'a> Card<'a> {
 
     /// Returns the rows that have got a result since the last call. A finding waits for the run without faults.
     pub fn take_news(&mut self) -> Vec<Row> {
-        let awaits_fault_free =
-            (self.entries.iter()).any(|it| it.row.is_fault_free && it.row.is_pending && it.row.runs == 0);
+        let awaits_fault_free = self
+            .entries
+            .iter()
+            .any(|it| it.row.is_fault_free && it.row.is_pending && it.row.runs == 0);
         let has_findings = |index: &usize| self.entries[*index].attempts.iter().any(|it| !it.findings.is_empty());
-        let (later, now): (BTreeSet<usize>, _) =
-            (self.news.iter()).partition(|index| awaits_fault_free && has_findings(index));
+        let (later, now): (BTreeSet<usize>, _) = self
+            .news
+            .iter()
+            .partition(|index| awaits_fault_free && has_findings(index));
         self.news = later;
         let rows = now.into_iter().map(|index| (index, self.row(index)));
         let own = rows.filter(|(index, row)| self.entries[*index].has_own_row(row));
@@ -584,7 +592,8 @@ impl<'a> Card<'a> {
         card.unchecked = splitbrain_report::unchecked_work(plan);
         self.diagnose(&mut card);
         let mut entries = self.entries.iter();
-        (card.rows).retain(|row| entries.next().is_some_and(|entry| entry.has_own_row(row)));
+        card.rows
+            .retain(|row| entries.next().is_some_and(|entry| entry.has_own_row(row)));
         self.add_steps(&mut card);
         card.name = self.name;
         card.title = plan.title();

@@ -16,7 +16,11 @@ fn needed_protocols(plan: &Plan) -> Option<(&'static [WriteProtocol], &'static s
 impl Card<'_> {
     /// `fault_free` has the requests of the run without faults. A row that the user has named runs in any case.
     pub(super) fn drop_unused_protocols(&mut self, fault_free: &Learned) {
-        let has_names = (self.options.selected.as_ref()).is_some_and(|names| names.iter().all(|it| it != "all"));
+        let has_names = self
+            .options
+            .selected
+            .as_ref()
+            .is_some_and(|names| names.iter().all(|it| it != "all"));
         if has_names || fault_free.protocols.is_empty() || !fault_free.unread.is_empty() {
             return;
         }

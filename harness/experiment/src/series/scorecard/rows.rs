@@ -41,7 +41,9 @@ pub struct Charges<'a> {
 impl Charges<'_> {
     /// A fault can excuse what is a violation without it, so the hazards of the same checker are not charged either.
     pub fn includes(&self, kind: &FindingKind) -> bool {
-        !(self.fault_free.iter())
+        !self
+            .fault_free
+            .iter()
             .any(|fault_free| fault_free.checker == kind.checker && fault_free.severity >= kind.severity)
     }
 }
@@ -114,7 +116,10 @@ impl Attempt {
         self.kinds.retain(|kind| !is_early(kind));
         if self.findings.is_empty() && early.findings[0].kind.severity == Severity::Violation {
             // The violation has hidden what else the run could not judge.
-            self.doubt = (self.doubt.take()).or((!run.why_unknown.is_empty()).then(|| run.why_unknown.clone()));
+            self.doubt = self
+                .doubt
+                .take()
+                .or((!run.why_unknown.is_empty()).then(|| run.why_unknown.clone()));
             self.reading = Reading::default();
             if run.was_cut_short {
                 // It has also ended the run, so the row is masked, and not spoiled.

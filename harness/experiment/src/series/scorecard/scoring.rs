@@ -99,7 +99,8 @@ impl<'a> Scoring<'a> {
         // Each row finds out on its own whether it can start.
         let mut confirmed = output.or_else(|refusal| pool.refuse(refusal, true))?;
         let parts = confirmed.as_mut().map(|it| std::mem::take(&mut it.parts));
-        (self.card).record_group(members, parts.unwrap_or_default(), &pool.hosts.setting);
+        self.card
+            .record_group(members, parts.unwrap_or_default(), &pool.hosts.setting);
         self.report_news(pool.runs);
         if let Some(mut confirmed) = confirmed.filter(|it| it.run.observation.failure.is_none()) {
             confirmed.ignore_idle_kinds(true);
@@ -136,7 +137,9 @@ impl<'a> Scoring<'a> {
 
 impl Supplier for Scoring<'_> {
     fn estimate(&self, hosts: &Hosts, runs: &RunExecutor) -> Nanos {
-        (hosts.timetable).estimate(&self.card.waiting_plans(), self.card.cluster_count(), runs)
+        hosts
+            .timetable
+            .estimate(&self.card.waiting_plans(), self.card.cluster_count(), runs)
     }
 
     fn peek(&mut self, pool: &Pool) -> Option<(Nanos, Duration)> {
@@ -148,7 +151,11 @@ impl Supplier for Scoring<'_> {
             return None;
         }
         let fits = |plan: &Plan| timetable.allows(timetable.faults_phase(plan));
-        self.next = (self.next.take().filter(|(_, plan)| fits(plan))).or_else(|| self.card.take(fits));
+        self.next = self
+            .next
+            .take()
+            .filter(|(_, plan)| fits(plan))
+            .or_else(|| self.card.take(fits));
         let is_local = self.next.as_ref()?.1.environment == Environment::Local;
         Some((Nanos::MAX, if is_local { LOCAL_LOAD_INTERVAL } else { LOAD_INTERVAL }))
     }

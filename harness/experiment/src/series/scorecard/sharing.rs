@@ -65,7 +65,7 @@ impl Card<'_> {
     /// An excuse changes the promises of the whole run, and a retry can come long after its episode.
     fn can_share(&self, index: usize) -> bool {
         let entry = &self.entries[index];
-        let is_plain = (entry.case.as_ref()).is_some_and(|case| {
+        let is_plain = entry.case.as_ref().is_some_and(|case| {
             !case.needs_own_run
                 && case.scenario.excuse.is_none()
                 && !WriteFault::ALL.iter().any(|it| case.scenario.injects(*it))

@@ -113,7 +113,9 @@ impl Card<'_> {
         }
         if !self.has_deadline {
             let entries = &self.entries;
-            (self.waiting.make_contiguous()).sort_by_key(|(index, _)| entries[*index].trial.is_none());
+            self.waiting
+                .make_contiguous()
+                .sort_by_key(|(index, _)| entries[*index].trial.is_none());
         }
     }
 
@@ -144,7 +146,8 @@ impl Card<'_> {
             }
         }
         let skipped = self.steps.iter().flat_map(|steps| &steps.skipped);
-        (grid.trials).extend(skipped.map(|(trial, why)| cell(trial, RowResult::NotRun, why)));
+        grid.trials
+            .extend(skipped.map(|(trial, why)| cell(trial, RowResult::NotRun, why)));
         grid.unread = self
             .steps
             .iter()

@@ -280,7 +280,9 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
     assert_eq!(names(None).unwrap(), kills);
     assert_eq!(names(Some("dns-fails")).unwrap(), ["no-fault", "dns-fails"]);
     // Of the scenarios for one leader, only the two for single processes do not apply.
-    let of_one_leader = (Scenarios::default().0.iter())
+    let of_one_leader = Scenarios::default()
+        .0
+        .iter()
         .filter(|it| !it.is_foreign(&setting.stage) && !it.deep && it.name != "steps")
         .count();
     assert_eq!(names(Some("all")).unwrap().len(), of_one_leader - 2);

@@ -146,7 +146,7 @@ impl Exploration {
     pub fn note(&mut self, selections: &Selections, run: Option<&FinishedRun>) {
         let counts = run.map(|run| run.observation.count_by_episode(&run.effective_faults));
         for (number, selection) in selections {
-            (self.product).note(
+            self.product.note(
                 *selection,
                 counts.as_ref().map_or(Some(0), |counts| counts.get(number).copied()),
             );

@@ -57,7 +57,11 @@ impl<'a> Exploring<'a> {
             }
             (Purpose::Row { .. }, Ok(Some(confirmed))) => {
                 exploration.note(&Vec::new(), Some(&confirmed.run));
-                (confirmed.run.idle_fault(plan).into_iter()).for_each(|idle| exploration.rule_out(idle));
+                confirmed
+                    .run
+                    .idle_fault(plan)
+                    .into_iter()
+                    .for_each(|idle| exploration.rule_out(idle));
             }
             _ => {}
         }
@@ -101,7 +105,9 @@ impl Supplier for Exploring<'_> {
             let is_avoided = self.proposals.avoid(plan, &refusal);
             pool.refuse(refusal, is_avoided)
         })?;
-        (self.proposals.exploration).note(selections, confirmed.as_ref().map(|it| &it.run));
+        self.proposals
+            .exploration
+            .note(selections, confirmed.as_ref().map(|it| &it.run));
         let Some(mut confirmed) = confirmed else {
             return Ok(false);
         };

@@ -177,7 +177,7 @@ impl<'a> Proposals<'a> {
     /// Notes which of the injected kinds of fault had an effect in a run. A point, for example, never affects a
     /// program that keeps its state in memory.
     pub fn note_effects(&mut self, effects: &BTreeMap<FaultKind, bool>) {
-        (self.effective_kinds).extend(effects.keys().filter(|kind| effects[kind]));
+        self.effective_kinds.extend(effects.keys().filter(|kind| effects[kind]));
         for &kind in effects.keys().filter(|kind| !self.effective_kinds.contains(kind)) {
             let runs = self.idle_runs.entry(kind).or_default();
             *runs += 1;
@@ -264,7 +264,10 @@ mod tests {
             let mut timed: Vec<_> = plan.script.iter().filter(|fault| fault.when.is_none()).collect();
             timed.dedup_by_key(|fault| fault.episode);
             let certain = |kind| timed.iter().any(|fault| fault.fault == kind);
-            let lacking = (plan.fault_kinds().into_iter()).find(|kind| *kind != FaultKind::Point && !certain(*kind));
+            let lacking = plan
+                .fault_kinds()
+                .into_iter()
+                .find(|kind| *kind != FaultKind::Point && !certain(*kind));
             assert_eq!(lacking, None, "seed {:?}", plan.seed);
         }
     }
@@ -286,7 +289,9 @@ mod tests {
             plan.options.insert("writers".into(), writers.into());
             let scripts: Vec<_> = plans(&plan, &[], None).into_iter().map(|plan| plan.script).collect();
             let episodes = scripts.iter().flat_map(|it| it.chunk_by(|a, b| a.episode == b.episode));
-            let crashes = (episodes.clone()).filter(|it| it[0].fault == FaultKind::Kill && it.len() == 1);
+            let crashes = episodes
+                .clone()
+                .filter(|it| it[0].fault == FaultKind::Kill && it.len() == 1);
             crashes.count() as f64 / episodes.count() as f64
         };
         assert!(share("0") < 0.3 && share("100") > 0.5, "{:?}", ["0", "100"].map(share));
@@ -313,10 +318,10 @@ mod tests {
     fn many_runs_on_the_jvm_have_no_restart() {
         let without_kills = |system| {
             let plans = plans(&Plan::new(system, Environment::Local), &[], None);
-            (plans
+            plans
                 .iter()
-                .filter(|plan| !plan.fault_kinds().contains(&FaultKind::Kill)))
-            .count()
+                .filter(|plan| !plan.fault_kinds().contains(&FaultKind::Kill))
+                .count()
         };
         assert!((100..170).contains(&without_kills("zookeeper")));
         assert!(without_kills("etcd") < 50);

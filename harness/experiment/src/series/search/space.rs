@@ -171,7 +171,7 @@ fn dimensions(varied: Varied, plan: &Plan, system: &dyn System) -> Vec<Vec<Setti
     let default = Plan::new(&plan.system, plan.environment);
     // The configuration of a user's program can depend on the size of the cluster, and its operations are unknown.
     let is_built_in = plan.system != custom::SYSTEM_NAME && plan.definition.is_none();
-    let has_server_count = (plan.deploy.server_system.iter()).any(|servers| servers.contains(':'));
+    let has_server_count = plan.deploy.server_system.iter().any(|servers| servers.contains(':'));
     let is_resizable = is_built_in && matches!(plan.environment, Environment::Local | Environment::Docker);
     let has_candidates = system.hosts(plan).iter().any(|host| host.role == HostRole::Candidate);
     let settings = match varied {
@@ -202,7 +202,9 @@ fn dimensions(varied: Varied, plan: &Plan, system: &dyn System) -> Vec<Vec<Setti
             let built_in =
                 variations::of_system(&plan.system).map(|choices| choices.iter().map(owned).collect::<Vec<_>>());
             let is_free = |options: &Options| options.keys().all(|name| !plan.options.contains_key(name));
-            let free = (built_in.chain(plan.deploy.variations.clone())).filter(|choices| choices.iter().all(is_free));
+            let free = built_in
+                .chain(plan.deploy.variations.clone())
+                .filter(|choices| choices.iter().all(is_free));
             return free
                 .map(|choices| choices.into_iter().map(Setting::Options).collect::<Vec<_>>())
                 .collect();

@@ -65,7 +65,10 @@ impl<'a> Course<'a> {
                     _,
                 ) => course.start = event.time,
                 (Body::Set { .. } | Body::Cas { .. } | Body::Insert { .. }, kind) => {
-                    (course.writes.get_or_insert_default()).extend((kind == Kind::Ok).then_some(event.time));
+                    course
+                        .writes
+                        .get_or_insert_default()
+                        .extend((kind == Kind::Ok).then_some(event.time));
                 }
                 (Body::Elected { host, .. }, _) => course.elections.push((event.time, *host)),
                 (Body::Fault(step), Kind::Ok) if effective.contains(&(step.fault, scenario.crash.fault_kind())) => {
@@ -153,9 +156,16 @@ impl<'a> Course<'a> {
             return PointStatus::NotReached;
         };
         // The hold has begun before its event arrived.
-        let continues = (self.scenario.hold(role)).map_or(Nanos::MAX, |hold| reached + fraction(hold, 2));
+        let continues = self
+            .scenario
+            .hold(role)
+            .map_or(Nanos::MAX, |hold| reached + fraction(hold, 2));
         let held = reached..self.released.min(continues);
-        match (self.crashes.iter()).any(|(time, hosts)| held.contains(time) && *hosts == [host]) {
+        match self
+            .crashes
+            .iter()
+            .any(|(time, hosts)| held.contains(time) && *hosts == [host])
+        {
             true => PointStatus::Covered,
             false => PointStatus::Unverified,
         }
@@ -166,7 +176,10 @@ impl<'a> Course<'a> {
     pub fn has_recovered(&self, role: SweepRole) -> bool {
         match role {
             SweepRole::Server => self.failover().is_some(),
-            _ => (self.crashes.last()).is_some_and(|(time, _)| self.election_from(*time, None).is_some()),
+            _ => self
+                .crashes
+                .last()
+                .is_some_and(|(time, _)| self.election_from(*time, None).is_some()),
         }
     }
 }

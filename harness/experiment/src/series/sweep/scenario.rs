@@ -135,7 +135,9 @@ impl Scenario {
     /// Returns the role of a host in a run in which `leader` has crashed first, if the host has points.
     pub fn role_of(&self, host: Name, leader: Name) -> Option<SweepRole> {
         let roles = [SweepRole::Lagging, SweepRole::Survivor, SweepRole::Server];
-        (roles.into_iter()).find(|role| host != leader && self.hosts_of(*role).contains(&host))
+        roles
+            .into_iter()
+            .find(|role| host != leader && self.hosts_of(*role).contains(&host))
     }
 
     fn hosts_of(&self, role: SweepRole) -> Vec<Name> {

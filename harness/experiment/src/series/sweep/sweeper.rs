@@ -116,7 +116,11 @@ impl<'a> Sweeper<'a> {
         let failed_before = self.outcome.failed_runs;
         while !queue.is_empty() && !self.runs.was_interrupted() && !self.is_late() {
             let is_broken = self.outcome.failed_runs - failed_before >= MAX_EARLY_FAILURES
-                && (self.outcome.points.iter()).all(|point| point.status <= PointStatus::Failed);
+                && self
+                    .outcome
+                    .points
+                    .iter()
+                    .all(|point| point.status <= PointStatus::Failed);
             if is_broken || (self.options.until_failure && self.has_failing_case()) {
                 break;
             }
@@ -147,7 +151,10 @@ impl<'a> Sweeper<'a> {
     pub fn finish(mut self) -> Result<SweepOutcome, Error> {
         for index in 0..self.cases.len() {
             let (case, plan) = self.cases[index].clone();
-            let is_settled = (self.cases.iter()).any(|(other, _)| other.kind == case.kind && is_confirmed(other));
+            let is_settled = self
+                .cases
+                .iter()
+                .any(|(other, _)| other.kind == case.kind && is_confirmed(other));
             if self.options.only_lists || !self.fails(&case.kind) || is_settled || self.runs.was_interrupted() {
                 continue;
             }
@@ -211,7 +218,11 @@ impl<'a> Sweeper<'a> {
         findings.sort_by_key(|case| (case.kind.clone(), !is_confirmed(case)));
         findings.dedup_by_key(|case| case.kind.clone());
         outcome.findings = findings;
-        outcome.covered = (outcome.points.iter().filter(|it| it.status == PointStatus::Covered)).count();
+        outcome.covered = outcome
+            .points
+            .iter()
+            .filter(|it| it.status == PointStatus::Covered)
+            .count();
         outcome.seconds = self.began.elapsed().as_secs_f64();
         outcome.interrupted = self.runs.was_interrupted();
         if !self.options.only_lists {
@@ -228,7 +239,9 @@ impl<'a> Sweeper<'a> {
     }
 
     fn is_late(&self) -> bool {
-        (self.options.time).is_some_and(|time| self.began.elapsed() >= Duration::from(time))
+        self.options
+            .time
+            .is_some_and(|time| self.began.elapsed() >= Duration::from(time))
     }
 }
 
@@ -310,5 +323,7 @@ pub fn exit_code_of(outcome: &SweepOutcome, options: &SweepOptions) -> u8 {
     let all = outcome.points.len();
     let is_unknown = options.fail_on.lacks_verdicts(judged as u64, all as u64);
     let results = exit_code::results_of_series(outcome.findings.iter().map(|it| it.kind.severity), is_unknown);
-    (options.fail_on).exit_code_of_work(&results, outcome.interrupted, outcome.first_failure.is_some())
+    options
+        .fail_on
+        .exit_code_of_work(&results, outcome.interrupted, outcome.first_failure.is_some())
 }

@@ -53,7 +53,8 @@ impl Story {
     }
 
     fn event(mut self, time: f64, process: Value, kind: &str, f: &str, value: Value) -> Story {
-        (self.events).push((time, json!({"process": process, "type": kind, "f": f, "value": value})));
+        self.events
+            .push((time, json!({"process": process, "type": kind, "f": f, "value": value})));
         self
     }
 
@@ -67,7 +68,8 @@ impl Story {
         let client = json!(self.events.len());
         let reign = self.events.len();
         let answer = json!({"host": host, "answer": {"role": "leader", "reign": reign}});
-        let story = (self.says(from, host, "elected", json!({"reign": reign})))
+        let story = self
+            .says(from, host, "elected", json!({"reign": reign}))
             .event(to - 0.02, client.clone(), "invoke", "observe", json!({"host": host}))
             .event(to - 0.01, client, "ok", "observe", answer);
         match to < 30.0 {
@@ -81,7 +83,7 @@ impl Story {
             action.as_object_mut().unwrap().remove("grace");
         }
         let step = json!({"fault": self.events.len(), "kind": "pause", "what": "x", "targets": [], "action": action});
-        (self.event(from, "nemesis".into(), "ok", "fault", step.clone())).event(
+        self.event(from, "nemesis".into(), "ok", "fault", step.clone()).event(
             to,
             "nemesis".into(),
             "invoke",

@@ -32,7 +32,9 @@ fn paused(observe: &'static str) -> Story {
 fn the_end_of_the_writes_is_no_step_down() {
     let story = |observe| {
         let story = paused(observe).wrote("c1", None, (2..5).chain(11..30));
-        (story.wrote("c2", None, 8..30)).shows(Guarantee::ExclusiveWork, &["c1", "c2"], 11.0, 29.0)
+        story
+            .wrote("c2", None, 8..30)
+            .shows(Guarantee::ExclusiveWork, &["c1", "c2"], 11.0, 29.0)
     };
     assert_eq!(by_row([story(WITH_LOG)]), "a: works-after-loss");
     assert_eq!(

@@ -355,8 +355,13 @@ impl Loop<'_> {
         if skip.counted {
             // The time limits of the harness itself are real times.
             self.last_tick += skip.duration;
-            (self.state.operations.values_mut()).for_each(|open| open.invoked_at += skip.duration);
-            (self.active_faults.values_mut()).for_each(|(_, due)| *due += skip.duration);
+            self.state
+                .operations
+                .values_mut()
+                .for_each(|open| open.invoked_at += skip.duration);
+            self.active_faults
+                .values_mut()
+                .for_each(|(_, due)| *due += skip.duration);
         } else {
             calendar.uncounted += skip.duration;
         }

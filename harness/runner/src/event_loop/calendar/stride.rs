@@ -79,7 +79,7 @@ impl Stride {
             Body::Ready { host } => _ = self.tasks.remove(&(*host, Task::Start)),
             Body::Exited { host, .. } => self.tasks.retain(|(own, _), _| own != host),
             Body::Fault(step) if step.kind == FaultKind::Terminate && event.kind == Kind::Invoke => {
-                (self.tasks).extend(
+                self.tasks.extend(
                     step.targets
                         .iter()
                         .map(|host| ((*host, Task::Shutdown), date + TASK_TIME)),

@@ -350,7 +350,14 @@ impl Source for Redis {
             }
             let mut events = self.read_keys().await?;
             // The commands before this reading may have named further keys.
-            if (self.memory.borrow().model.keys.values()).any(|key| key.needs_reading(self.clock.0 - 1)) {
+            if self
+                .memory
+                .borrow()
+                .model
+                .keys
+                .values()
+                .any(|key| key.needs_reading(self.clock.0 - 1))
+            {
                 events.extend(self.read_keys().await?);
             }
             Ok(events)

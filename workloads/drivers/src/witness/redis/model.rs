@@ -253,7 +253,10 @@ impl Key {
     /// Returns who wants the lock of the last reading. A host that has sent `NX` and is not the holder was refused.
     pub fn demands(&self) -> impl Iterator<Item = LockDemand> {
         let lock = self.confirmed.as_ref().filter(|_| self.changes.is_empty());
-        let others = (self.askers.iter()).filter(move |(host, _)| lock.is_some_and(|it| it.holder != Some(**host)));
+        let others = self
+            .askers
+            .iter()
+            .filter(move |(host, _)| lock.is_some_and(|it| it.holder != Some(**host)));
         others.map(|(host, demand)| LockDemand {
             key: self.label.clone(),
             by: Some(*host),
@@ -310,7 +313,7 @@ impl Model {
             if !text.starts_with(scope.prefix()) || self.database.is_some_and(|own| own != name.0) {
                 return None;
             } else if self.keys.len() >= MAX_KEYS {
-                let unused = (self.keys.iter()).filter(|(_, key)| !key.is_held() && !key.is_touched);
+                let unused = self.keys.iter().filter(|(_, key)| !key.is_held() && !key.is_touched);
                 let oldest = unused.min_by_key(|(_, key)| key.held_at).map(|(name, _)| name.clone());
                 oldest.and_then(|oldest| self.keys.remove(&oldest));
             }
@@ -421,7 +424,9 @@ impl Model {
         let origin = self.origin;
         let saw_all_commands = self.saw_all_commands;
         let has = |option: &[u8]| options.iter().any(|word| word.eq_ignore_ascii_case(option));
-        let expiry = (options.windows(2)).find_map(|pair| expiry(&pair[0], pair.get(1), origin.time));
+        let expiry = options
+            .windows(2)
+            .find_map(|pair| expiry(&pair[0], pair.get(1), origin.time));
         let is_exclusive = has(b"nx") || (is_in_script && expiry.is_some());
         let is_named = scope.is_whole_name(&String::from_utf8_lossy(&name.1));
         let is_wanted = is_exclusive || is_named || self.keys.contains_key(name);

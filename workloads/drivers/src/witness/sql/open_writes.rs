@@ -59,7 +59,10 @@ impl OpenWrites {
     pub fn complete(&mut self, mut locks: Vec<Lock>, rows: &[Row], writes: Vec<OpenWrite>) -> Vec<Lock> {
         for lock in &mut locks {
             if self.locks.get(&lock.key).is_none_or(|old| old.grant != lock.grant) {
-                let own = (self.writes.iter()).filter(|write| lock.holder.is_none() || write.host == lock.holder);
+                let own = self
+                    .writes
+                    .iter()
+                    .filter(|write| lock.holder.is_none() || write.host == lock.holder);
                 let age = own.map(|write| write.since.elapsed().into()).max();
                 lock.unwatched = lock.unwatched.max(age);
             }

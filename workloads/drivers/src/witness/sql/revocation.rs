@@ -69,7 +69,11 @@ impl<S: Sql> Database<S> {
             failed => failed,
         };
         self.rows(if rest.is_ok() { "COMMIT" } else { "ROLLBACK" }).await?;
-        if (rest?.iter().filter_map(|row| lease(row, &label, &self.scope))).all(|other| other.key != lock.key) {
+        if rest?
+            .iter()
+            .filter_map(|row| lease(row, &label, &self.scope))
+            .all(|other| other.key != lock.key)
+        {
             *self.endings.entry(lock.key.clone()).or_default() += 1;
         }
         Ok(())

@@ -75,8 +75,8 @@ pub(super) async fn survey(settings: &ObserverSettings, leadership: &Leadership)
     report(None, "watched");
     loop {
         if let Ok(now) = assigned().map(|all| added(&all, own)) {
-            (now.difference(&known)).for_each(|ip| report(Some(*ip), probe::LEADER));
-            (known.difference(&now)).for_each(|ip| report(Some(*ip), "gone"));
+            now.difference(&known).for_each(|ip| report(Some(*ip), probe::LEADER));
+            known.difference(&now).for_each(|ip| report(Some(*ip), "gone"));
             known = now;
         }
         sleep(INTERVAL).await;

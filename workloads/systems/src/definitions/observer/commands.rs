@@ -46,7 +46,10 @@ pub(super) struct Commands {
 
 impl Commands {
     pub fn new(settings: &ObserverSettings) -> Result<Commands> {
-        let rejected = (settings.workload.as_ref()).and_then(|workload| workload.rejected.as_ref());
+        let rejected = settings
+            .workload
+            .as_ref()
+            .and_then(|workload| workload.rejected.as_ref());
         let rejected = rejected.map(|pattern| compile("rejected", pattern)).transpose();
         Ok(Commands {
             settings: settings.clone(),
@@ -89,7 +92,9 @@ impl Commands {
         let command = self.settings.addresses.expand(command, self.settings.host);
         let output = match must_succeed {
             true => wait.repeat("effects.command", &command).await?,
-            false => (shell::output(shell::script(&command), READ_TIMEOUT).await).unwrap_or_default(),
+            false => shell::output(shell::script(&command), READ_TIMEOUT)
+                .await
+                .unwrap_or_default(),
         };
         Ok(std::fs::write(EARLIER_ROWS, rows(&output).count().to_string())?)
     }
@@ -100,7 +105,9 @@ impl Commands {
             return Ok(());
         };
         let script = shell::script(&self.settings.addresses.expand(&workload.read, self.settings.host));
-        let values = (shell::output(script, WRITE_TIMEOUT).await).and_then(|text| stored_values(&text));
+        let values = shell::output(script, WRITE_TIMEOUT)
+            .await
+            .and_then(|text| stored_values(&text));
         anyhow::ensure!(
             values.unwrap_or_default().is_empty(),
             "workload.read prints values before the first write: delete them in the command setup"

@@ -60,7 +60,11 @@ async fn run(command: &str) -> Attempt {
     if NOT_STARTED.contains(&page.status) {
         return Err(page.summary());
     }
-    let output = (page.body.lines().chain(page.errors.lines())).filter(|line| !line.trim().is_empty());
+    let output = page
+        .body
+        .lines()
+        .chain(page.errors.lines())
+        .filter(|line| !line.trim().is_empty());
     let lines = output.take(MAX_ROWS - 1).map(String::from);
     let lines = lines.chain([format!("exit status {}", page.status)]);
     Ok(lines.filter(|_| !page.is_success).collect())

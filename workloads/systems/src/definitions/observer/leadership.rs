@@ -45,7 +45,8 @@ impl Leadership {
     /// Begins a reign, unless the replica already leads in this epoch. Many programs repeat that they lead.
     pub fn lead(&self, epoch: Epoch) {
         if self.epoch().is_none_or(|current| current != epoch && !epoch.is_none()) {
-            (self.tracker).enter_role(Role::Leader, epoch, &format!("elected again in epoch {epoch}"));
+            self.tracker
+                .enter_role(Role::Leader, epoch, &format!("elected again in epoch {epoch}"));
         }
     }
 
@@ -102,7 +103,11 @@ impl Leadership {
         if self.keys.borrow().is_empty() && !self.epoch().is_some_and(|epoch| is_over("", epoch)) {
             return;
         }
-        let (ended, rest) = (self.keys.take().into_iter()).partition(|(key, (epoch, _))| is_over(key, *epoch));
+        let (ended, rest) = self
+            .keys
+            .take()
+            .into_iter()
+            .partition(|(key, (epoch, _))| is_over(key, *epoch));
         self.keys.replace(rest);
         self.end_key_reigns::<BTreeMap<_, _>>(ended, reason);
     }

@@ -82,7 +82,10 @@ impl LineRules {
             // Without the key, the nearest lines help to write it.
             (
                 SignalKey::Deposed,
-                (observe.elected.as_ref()).map(|_| observe.deposed.as_deref().unwrap_or("lost stopped leading")),
+                observe
+                    .elected
+                    .as_ref()
+                    .map(|_| observe.deposed.as_deref().unwrap_or("lost stopped leading")),
             ),
             (SignalKey::Work, observe.work.as_deref().or(observe.job.as_deref())),
         ];
@@ -102,7 +105,9 @@ impl LineRules {
             is_signal,
             idle,
             keys: settings.is_keyed.then(|| KeyLines::new(idle, length.count(WORK_GAP))),
-            jobs: (JobPatterns::new(observe).map_err(anyhow::Error::msg)?).map(JobReader::new),
+            jobs: JobPatterns::new(observe)
+                .map_err(anyhow::Error::msg)?
+                .map(JobReader::new),
             turns: TurnPatterns::new(observe).map_err(anyhow::Error::msg)?,
             busy: settings.is_pool.then_some(busy),
             is_job_the_work: observe.work.is_none(),
@@ -158,7 +163,12 @@ impl LineRules {
         }
         if let Some(busy) = self.busy {
             // Without lines, each running host may have a job.
-            match !has_ended && (self.jobs.as_ref()).is_none_or(|jobs| jobs.is_busy(self.tick.saturating_sub(busy))) {
+            match !has_ended
+                && self
+                    .jobs
+                    .as_ref()
+                    .is_none_or(|jobs| jobs.is_busy(self.tick.saturating_sub(busy)))
+            {
                 true => leadership.lead(Epoch::NONE),
                 false => leadership.follow("no job runs"),
             }
@@ -194,7 +204,10 @@ impl LineRules {
             leadership.report(UnsolicitedEvent::StartCompleted { line: shortened(line) });
         }
         let signals = self.patterns.read(line);
-        let is_job = (self.jobs.as_mut()).is_some_and(|jobs| jobs.read_line(line, self.tick, leadership));
+        let is_job = self
+            .jobs
+            .as_mut()
+            .is_some_and(|jobs| jobs.read_line(line, self.tick, leadership));
         let is_job = is_job && self.is_job_the_work;
         let is_matched = |key| match key {
             SignalKey::Elected => signals.elected.is_some(),

@@ -56,7 +56,9 @@ impl LogReader {
         if self.file.is_some() || self.has_ended() {
             return Some(self.length.0);
         }
-        (self.rules.has_timer(leadership)).then(|| self.length.0 * self.length.count(STRIDE) as u32)
+        self.rules
+            .has_timer(leadership)
+            .then(|| self.length.0 * self.length.count(STRIDE) as u32)
     }
 
     /// Counts the ticks since the last read.

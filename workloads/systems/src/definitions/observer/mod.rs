@@ -250,8 +250,14 @@ impl ProgramObserver {
         if let Ok(hostnames) = std::env::var(HOSTNAMES_VARIABLE) {
             let words = settings.writers.get_or_insert_with(|| settings.addresses.words());
             add_hostnames(words, &hostnames);
-            (settings.clients.iter_mut()).for_each(|clients| add_hostnames(&mut clients.servers, &hostnames));
-            (settings.witness.iter_mut()).for_each(|witness| add_hostnames(&mut witness.holders, &hostnames));
+            settings
+                .clients
+                .iter_mut()
+                .for_each(|clients| add_hostnames(&mut clients.servers, &hostnames));
+            settings
+                .witness
+                .iter_mut()
+                .for_each(|witness| add_hostnames(&mut witness.holders, &hostnames));
         }
         Ok(ProgramObserver {
             leadership: Leadership::new(if settings.is_judged {
@@ -260,7 +266,10 @@ impl ProgramObserver {
                 election_logger()
             }),
             commands: Commands::new(&settings)?,
-            load: (settings.load.as_ref()).map(|command| Load::new(settings.addresses.expand(command, settings.host))),
+            load: settings
+                .load
+                .as_ref()
+                .map(|command| Load::new(settings.addresses.expand(command, settings.host))),
             tick: Tick(TICK * settings.polling_factor.max(1)),
             patience: settings.patience.max(1),
             quiet_sampling: settings.quiet_sampling.map(Duration::from),
@@ -286,7 +295,10 @@ impl ProgramObserver {
         for address in &mut settings.addresses {
             address.url = variables.fill(&address.url).map_err(anyhow::Error::msg)?;
         }
-        let own = (settings.addresses.iter()).find(|it| it.server.is_some_and(|(host, _)| host == settings.host));
+        let own = settings
+            .addresses
+            .iter()
+            .find(|it| it.server.is_some_and(|(host, _)| host == settings.host));
         if let Some(own) = own.filter(|_| is_first && settings.client.await_servers == Some(true)) {
             wait.log_in(settings.connector(own)?.as_ref()).await?;
         }
@@ -300,7 +312,11 @@ impl ProgramObserver {
         let writer = self.writer.clone();
         let clients = Clients::start(
             settings.clone(),
-            |address| (commands.clone()).map_or_else(|| settings.connector(address), |driver| Ok(Box::new(driver))),
+            |address| {
+                commands
+                    .clone()
+                    .map_or_else(|| settings.connector(address), |driver| Ok(Box::new(driver)))
+            },
             move |event| writer.write_event(event),
         )?;
         self.clients.get_or_init(|| clients);
@@ -338,14 +354,19 @@ impl ProgramObserver {
         // An observer that only has a witness needs no disk, which a fault may have broken.
         if is_first && (!self.settings.steps.is_empty() || self.settings.clients.is_some()) {
             let marker = File::create(STARTED_MARKER).and_then(|file| file.sync_all());
-            (marker.and_then(|()| File::open(".")?.sync_all())).context("failed to create a marker file")?;
+            marker
+                .and_then(|()| File::open(".")?.sync_all())
+                .context("failed to create a marker file")?;
         }
         Ok(gate)
     }
 
     async fn start_program(&self) -> Result<()> {
         let observe = self.settings.observe.as_ref().context("the program is not observed")?;
-        let path = (observe.log.as_ref()).map(|path| self.settings.addresses.expand(path, self.settings.host));
+        let path = observe
+            .log
+            .as_ref()
+            .map(|path| self.settings.addresses.expand(path, self.settings.host));
         let file = path.map(|path| LogFile::at_end(path.as_ref()));
         let pipe = loop {
             match OutputPipe::open(PIPE.as_ref()) {
@@ -563,7 +584,8 @@ impl Observer for ProgramObserver {
             (Op::Read, _) => {
                 for (name, keys) in &self.settings.invariants {
                     let check = invariants::check(name, keys, &self.settings).await;
-                    (check.into_iter())
+                    check
+                        .into_iter()
                         .for_each(|it| self.writer.write_event(UnsolicitedEvent::Invariant(Box::new(it))));
                 }
                 Outcome::Ok(Answer::Done)

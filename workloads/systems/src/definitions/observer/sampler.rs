@@ -65,7 +65,11 @@ impl Sampler {
             has_condition: observe.leader.is_some(),
             key: observe.key.clone(),
             lease: observe.lease.as_ref().map(|_| LeaseWatch::new(settings)),
-            lease_set: (observe.lease.as_deref().map(LeaseSet::parse).transpose())
+            lease_set: observe
+                .lease
+                .as_deref()
+                .map(LeaseSet::parse)
+                .transpose()
                 .map_err(anyhow::Error::msg)?
                 .flatten(),
             blind_time: Duration::ZERO,

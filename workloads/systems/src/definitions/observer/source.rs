@@ -67,7 +67,10 @@ impl Source {
             return Source::for_lease(lease, settings).map(Some);
         }
         let Some(url) = observe.url.as_ref().map(expand) else {
-            return Ok((observe.command.as_ref()).map(|command| Source::Command(expand(command), COMMAND_TIMEOUT)));
+            return Ok(observe
+                .command
+                .as_ref()
+                .map(|command| Source::Command(expand(command), COMMAND_TIMEOUT)));
         };
         let token = std::env::var(Observe::TOKEN_VARIABLE).ok();
         Ok(Some(Source::for_url(url, observe.post.as_ref().map(expand), token)))

@@ -67,7 +67,7 @@ pub fn named_lock_server(keys: &splitbrain_core::witness::Witness) -> Option<Loc
     let scheme = keys.url.as_ref().and_then(|url| url.split_once("://"));
     let scheme = scheme.map_or(String::new(), |(scheme, _)| scheme.to_ascii_lowercase());
     let scheme = scheme.replace("valkey", "redis").replace("mariadb", "mysql");
-    (keys.server).or(LockServer::ALL
+    keys.server.or(LockServer::ALL
         .into_iter()
         .find(|server| scheme.starts_with(server.name())))
 }
@@ -76,7 +76,7 @@ pub fn named_lock_server(keys: &splitbrain_core::witness::Witness) -> Option<Loc
 async fn await_server(settings: &WitnessSettings, own: IpAddr) -> (LockServer, IpAddr, u16, &'static str) {
     let named = named_lock_server(&settings.keys);
     let mut interval = FIRST_INTERVAL;
-    let planned = (settings.keys.url.iter()).find_map(|url| {
+    let planned = settings.keys.url.iter().find_map(|url| {
         let (_, port) = url.split('/').nth(2)?.rsplit('@').next()?.rsplit_once(':')?;
         port.parse().ok()
     });

@@ -145,7 +145,10 @@ pub fn check(observe: &Observe, needs_no_signal: bool) -> Result<(), String> {
             "invalid url '{url}': expected a form like http://{{ip}}:8080/status"
         ));
     }
-    if let Some(address) = (observe.address).filter(|it| it.is_loopback() || it.is_unspecified() || it.is_multicast()) {
+    if let Some(address) = observe
+        .address
+        .filter(|it| it.is_loopback() || it.is_unspecified() || it.is_multicast())
+    {
         return Err(format!(
             "invalid address {address}: expected the address that moves between the hosts"
         ));

@@ -112,17 +112,24 @@ impl PageRule {
         };
         let values = epoch.values(page)?;
         let text = match (&values[..], &epoch.regex) {
-            ([value], Some(regex)) => (regex.captures(value).and_then(|found| found.get(1))).map(|at| at.as_str()),
+            ([value], Some(regex)) => regex
+                .captures(value)
+                .and_then(|found| found.get(1))
+                .map(|at| at.as_str()),
             ([value], None) => Some(value.as_str()),
             _ => None,
         };
         let number = text.and_then(|text| text.parse().ok());
-        (number.map(Epoch)).ok_or_else(|| format!("epoch selects no whole number: {}", epoch.describe(page)))
+        number
+            .map(Epoch)
+            .ok_or_else(|| format!("epoch selects no whole number: {}", epoch.describe(page)))
     }
 
     /// Describes what the condition `leader` finds on a page, or what the page has instead.
     pub fn describe(&self, page: &Page) -> String {
-        (self.leader.as_ref()).map_or_else(|| page.summary(), |leader| leader.describe(page))
+        self.leader
+            .as_ref()
+            .map_or_else(|| page.summary(), |leader| leader.describe(page))
     }
 }
 
@@ -151,7 +158,11 @@ impl Compiled {
         if let Some(problem) = problem {
             return Err(format!("{key} {problem}"));
         }
-        if let Some(path) = (pointer.iter().chain(same_as)).find(|path| !path.is_empty() && !path.starts_with('/')) {
+        if let Some(path) = pointer
+            .iter()
+            .chain(same_as)
+            .find(|path| !path.is_empty() && !path.starts_with('/'))
+        {
             let fixed = path.trim_start_matches(['$', '.']).replace('.', "/");
             return Err(format!("invalid pointer '{path}' in {key}: write '/{fixed}'"));
         }
@@ -268,7 +279,9 @@ pub fn json_fields(document: &Value) -> Vec<(String, String)> {
     };
     let below = |(name, child): (String, &Value)| {
         let name = name.replace('~', "~0").replace('/', "~1");
-        (json_fields(child).into_iter()).map(move |(pointer, value)| (format!("/{name}{pointer}"), value))
+        json_fields(child)
+            .into_iter()
+            .map(move |(pointer, value)| (format!("/{name}{pointer}"), value))
     };
     children.into_iter().flat_map(below).collect()
 }

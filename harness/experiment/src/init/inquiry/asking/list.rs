@@ -150,7 +150,8 @@ fn elections(all: &[Activity], signals: &[Signal], service_recording: ServiceRec
     let has_leader = all.iter().any(Activity::is_convincing);
     let is_job = |signal: &Signal| {
         let example = example_of(signal, service_recording);
-        (all.iter()).any(|it| it.is_pooled() && it.track.is_line && it.track.regex.is_match(&example))
+        all.iter()
+            .any(|it| it.is_pooled() && it.track.is_line && it.track.regex.is_match(&example))
     };
     found
         .filter(|it| !(has_leader && is_crowded(it, service_recording)))

@@ -297,7 +297,10 @@ fn turn_of_work<'l, 'a>(all: &'l [Activity<'a>]) -> Option<&'l Activity<'a>> {
 fn shows_leader(trial: &mut Trial, turns: Option<&Activity>, view: View, setting: &Setting) -> bool {
     trial.guess(view, setting);
     let has_only_lines = turns.is_some_and(|it| it.track.is_line);
-    (trial.signals().first()).is_some_and(|best| best.is_stated() || (best.is_released && has_only_lines))
+    trial
+        .signals()
+        .first()
+        .is_some_and(|best| best.is_stated() || (best.is_released && has_only_lines))
 }
 
 /// Returns `true` if the trial must choose the faults. It restarts attached programs, so that they show an election.

@@ -44,7 +44,11 @@ pub(super) fn user_hints(told: &Told, tracks: &mut Tracks) -> Vec<UserHint> {
         .write_patterns()
         .iter()
         .map(|it| (it, false, it.contains("<job>")));
-    let lines = (draft.work.iter().map(|it| (it, true, false))).chain(draft.job.iter().map(|it| (it, true, true)));
+    let lines = draft
+        .work
+        .iter()
+        .map(|it| (it, true, false))
+        .chain(draft.job.iter().map(|it| (it, true, true)));
     if let Some((own, is_line, is_job)) = writes.chain(lines).next()
         && let Some((id, regex)) = follow(&own.replace("<job>", "<key>"), is_line)
     {

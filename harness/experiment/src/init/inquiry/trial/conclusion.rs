@@ -108,11 +108,11 @@ fn other_locks(best: Option<&Signal>, view: View) -> Vec<String> {
             > 1
     };
     let lasting = view.recording.grants.lasting_keys(view.hosts, view.now()).into_iter();
-    (lasting
+    lasting
         .filter(|key| !lock.keys.contains(*key))
         .filter(moves)
-        .map(String::from))
-    .collect()
+        .map(String::from)
+        .collect()
 }
 
 /// Returns the most plausible reason for which the replicas show no leader.

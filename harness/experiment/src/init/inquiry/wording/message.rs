@@ -57,8 +57,12 @@ pub fn message(line: &str) -> String {
 
 /// Returns the field with the message of a line in JSON or logfmt.
 pub fn message_field(line: &str) -> Option<&str> {
-    let is_message =
-        |found: &Captures| (found.get(1).or(found.get(2))).is_some_and(|it| MESSAGE_NAME.is_match(it.as_str()));
+    let is_message = |found: &Captures| {
+        found
+            .get(1)
+            .or(found.get(2))
+            .is_some_and(|it| MESSAGE_NAME.is_match(it.as_str()))
+    };
     Some(FIELD.captures_iter(line).find(is_message)?.get(3)?.as_str())
 }
 

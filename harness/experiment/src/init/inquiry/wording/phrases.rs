@@ -21,7 +21,10 @@ impl Phrase {
         let Phrase(parts) = Phrase::whole(line);
         let pairs = parts.windows(2).filter(|_| parts.len() > 2);
         let longer = pairs.chain((parts.len() > 1).then_some(&parts[..]));
-        let choices = (parts.chunks(1).chain(longer)).map(|parts| (rank(&parts.join(" ")), Phrase(parts.to_vec())));
+        let choices = parts
+            .chunks(1)
+            .chain(longer)
+            .map(|parts| (rank(&parts.join(" ")), Phrase(parts.to_vec())));
         let mut choices: Vec<_> = choices.collect();
         // Fields and the later parts of a message have details, which can differ in the next line.
         let text = message_field(line);
@@ -76,7 +79,8 @@ impl Phrase {
         let text = self.pattern();
         let group = r"(?P<epoch>\d+)";
         let patterns = [
-            (text.strip_suffix(&found[1])).map(|before| format!("{before}{label}{group}")),
+            text.strip_suffix(&found[1])
+                .map(|before| format!("{before}{label}{group}")),
             Some(format!("{text}.*?{label}{group}")),
             Some(format!("{label}{group}.*{text}")),
         ];

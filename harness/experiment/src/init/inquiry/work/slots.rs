@@ -62,7 +62,11 @@ pub(super) fn slots(statement_pattern: &Regex, example: &str, is_line: bool) -> 
     let values = tokens.windows(2).filter(|pair| is_value(example, pair[1]));
     // A column can hold JSON.
     let values = values.filter(|pair| !has_columns || example[pair[0].end()..].starts_with("\":"));
-    found.extend((values.take(MAX_SLOTS)).filter_map(|pair| of_token(statement_pattern, example, pair, is_line)));
+    found.extend(
+        values
+            .take(MAX_SLOTS)
+            .filter_map(|pair| of_token(statement_pattern, example, pair, is_line)),
+    );
     let whole = Slot::new("the statement", &format!("(?P<key>{statement_pattern}.*)")).filter(|_| !is_line);
     found.extend(whole.map(|it| Slot { is_whole: true, ..it }));
     found

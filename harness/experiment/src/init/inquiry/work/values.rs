@@ -151,7 +151,10 @@ fn ran_twice(
     let has = |meaning| all.iter().any(|it| it.meaning == meaning);
     // Where a lock decides each job, the replicas that do not get it can log the job too.
     let has_lock = |&(own, value): &(&Sample, &str)| {
-        (service_recording.view.grants()).any(|it| contains_word(&it.key, value) && it.explains((own.time, own.host)))
+        service_recording
+            .view
+            .grants()
+            .any(|it| contains_word(&it.key, value) && it.explains((own.time, own.host)))
     };
     let is_job_line = || match service_recording.view.grants().any(|it| service_recording.recurs(it)) {
         true => own.seen.iter().filter(|it| has_lock(it)).count() * 2 > own.seen.len(),

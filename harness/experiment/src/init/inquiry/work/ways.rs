@@ -27,7 +27,7 @@ type Turn<'l, 'a> = &'l [&'a Sample];
 /// Returns the turns before the first fault.
 fn turns<'l, 'a>(own: &'l Activity<'a>, service_recording: ServiceRecording) -> Vec<Turn<'l, 'a>> {
     let is_close = |gap: Nanos| own.period > RARE && gap * 8 < own.period;
-    (own.fault_free(service_recording))
+    own.fault_free(service_recording)
         .chunk_by(|a, b| a.host == b.host && is_close(b.time - a.time))
         .collect()
 }
@@ -226,7 +226,8 @@ pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceReco
 /// Returns `true` if each replica has exited with 0, and its last requests have had the time to be reported.
 pub fn have_all_finished(view: View) -> bool {
     let has_finished = |host: &Name| {
-        (view.lines()).any(|(time, own, line)| own == *host && line == DONE_LINE && view.now() > time + RARE)
+        view.lines()
+            .any(|(time, own, line)| own == *host && line == DONE_LINE && view.now() > time + RARE)
     };
     view.hosts.iter().all(has_finished)
 }

@@ -174,7 +174,10 @@ impl Harness {
         options: &BisectOptions,
         install: &dyn Fn(&Plan) -> Result<(), Error>,
     ) -> Result<Bisection, Error> {
-        (options.checker.iter()).try_for_each(|name| self.registry.validate_checker_name(name))?;
+        options
+            .checker
+            .iter()
+            .try_for_each(|name| self.registry.validate_checker_name(name))?;
         if !(1..=99).contains(&options.min_rate) || !(1..=50).contains(&options.error_rate) {
             return Err(Error::usage_error(
                 "the lowest rate must be 1 to 99 %, and the error rate 1 to 50 %",
@@ -182,7 +185,9 @@ impl Harness {
         }
         let versions = version_list::expand(&options.versions).map_err(Error::usage_error)?;
         let plan = plan_file::complete(plan.clone())?;
-        let plans = (versions.iter()).map(|version| plan_with_version(&plan, version, options.of_servers));
+        let plans = versions
+            .iter()
+            .map(|version| plan_with_version(&plan, version, options.of_servers));
         let plans = plans.collect::<Result<Vec<_>, _>>()?;
         let [min_rate, limit] = [options.min_rate, options.error_rate].map(|percent| f64::from(percent) / 100.0);
         let (clean_runs, error_rate) = clean_runs_and_error(versions.len(), min_rate, limit);
@@ -338,13 +343,18 @@ impl Trials<'_> {
         let (counted, ignored): (Vec<_>, Vec<_>) = kinds
             .filter(|kind| self.selects_checker(kind))
             .partition(|kind| kind.severity >= self.options.fail_on.min_severity());
-        (self.ignored_hazards).extend(ignored.iter().map(|kind| kind.checker.clone()));
+        self.ignored_hazards
+            .extend(ignored.iter().map(|kind| kind.checker.clone()));
         self.anomaly = self.anomaly.take().or(counted.first().copied().cloned());
         !counted.is_empty()
     }
 
     fn selects_checker(&self, kind: &FindingKind) -> bool {
-        let checker = (self.anomaly.as_ref().map(|first| &first.checker)).or(self.options.checker.as_ref());
+        let checker = self
+            .anomaly
+            .as_ref()
+            .map(|first| &first.checker)
+            .or(self.options.checker.as_ref());
         checker.is_none_or(|name| *name == kind.checker)
     }
 }

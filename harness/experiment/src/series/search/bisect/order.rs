@@ -32,8 +32,11 @@ pub(super) fn edges(results: &Results) -> [Option<Edge>; 2] {
     let good = indices(results, Some(VersionResult::Good));
     let edge = |bad, good: Option<usize>| good.map(|good| Edge { good, bad });
     [
-        (bad.clone().min()).and_then(|bad| edge(bad, good.clone().rfind(|good| *good < bad))),
-        (bad.max()).and_then(|bad| edge(bad, good.clone().find(|good| *good > bad))),
+        bad.clone()
+            .min()
+            .and_then(|bad| edge(bad, good.clone().rfind(|good| *good < bad))),
+        bad.max()
+            .and_then(|bad| edge(bad, good.clone().find(|good| *good > bad))),
     ]
 }
 
@@ -43,13 +46,21 @@ pub(super) fn next(results: &Results) -> Option<usize> {
     let is_decided = |index: &usize| matches!(results[*index], Some(VersionResult::Bad | VersionResult::Good));
     let decided: Vec<_> = (0..results.len()).filter(is_decided).collect();
     // The oldest and the newest version that can run are first.
-    let oldest = (untested.clone().min()).filter(|index| decided.first().is_none_or(|first| index < first));
-    let newest = (untested.clone().max()).filter(|index| decided.last().is_none_or(|last| index > last));
+    let oldest = untested
+        .clone()
+        .min()
+        .filter(|index| decided.first().is_none_or(|first| index < first));
+    let newest = untested
+        .clone()
+        .max()
+        .filter(|index| decided.last().is_none_or(|last| index > last));
     if let Some(index) = oldest.or(newest) {
         return Some(index);
     }
     let gaps = match results.contains(&Some(VersionResult::Bad)) {
-        true => (edges(results).into_iter().flatten())
+        true => edges(results)
+            .into_iter()
+            .flatten()
             .map(|edge| (edge.good, edge.bad))
             .collect::<Vec<_>>(),
         // The anomaly can have come and gone between any two good versions.

@@ -45,7 +45,10 @@ impl Harness {
     /// Returns an error if the entry names something that this harness does not know.
     pub fn validate_entry(&self, entry: &Entry) -> Result<(), Error> {
         let validate = || {
-            (entry.signatures.iter()).try_for_each(|it| self.registry.validate_checker_name(&it.checker))?;
+            entry
+                .signatures
+                .iter()
+                .try_for_each(|it| self.registry.validate_checker_name(&it.checker))?;
             for version in std::iter::once(&entry.affected).chain(&entry.fixed) {
                 self.registry.system_of(&entry_plan(entry, version)?)?;
             }
@@ -68,7 +71,10 @@ impl Harness {
             });
             is_found
         };
-        let found = (entry.signatures.iter()).find_map(|it| it.find(&run.verdicts, &run.history.events, is_logged));
+        let found = entry
+            .signatures
+            .iter()
+            .find_map(|it| it.find(&run.verdicts, &run.history.events, is_logged));
         Ok(found.map(|anomaly| anomaly.title.clone()))
     }
 }

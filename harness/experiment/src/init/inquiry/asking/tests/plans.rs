@@ -36,7 +36,10 @@ const REQUESTS: [&str; 9] = [
 /// The values of one request. A driver puts a space before a negative number.
 fn fill(request: &str, job: u64, (number, text): &(i16, String)) -> String {
     let number = format!("{}{number}", if *number < 0 { " " } else { "" });
-    (request.replace("{n}", &job.to_string()).replace("{i}", &number)).replace("{s}", text)
+    request
+        .replace("{n}", &job.to_string())
+        .replace("{i}", &number)
+        .replace("{s}", text)
 }
 
 fn values() -> impl Strategy<Value = (i16, String)> {
