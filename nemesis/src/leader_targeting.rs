@@ -187,7 +187,11 @@ impl LeaderTargeting {
 
     /// Returns the key that the target of `fault` must lead.
     pub(crate) fn watched_key(&self, fault: u32) -> Option<&str> {
-        self.watched.iter().find(|it| it.fault == fault)?.key.as_deref()
+        self.watched
+            .iter()
+            .find(|watched| watched.fault == fault)?
+            .key
+            .as_deref()
     }
 
     /// Creates the event for a fault that was not injected because no host matched `target`.

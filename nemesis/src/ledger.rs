@@ -244,12 +244,15 @@ impl Ledger {
     pub(crate) fn is_arming(&self) -> bool {
         self.open
             .iter()
-            .any(|it| it.state == State::Injecting && it.effect.injection.step_fault().is_some())
+            .any(|fault| fault.state == State::Injecting && fault.effect.injection.step_fault().is_some())
     }
 
     /// Leaves the fault of a step only on `host`, which has sent the request. Returns its planned duration, once.
     pub(crate) fn narrow(&mut self, number: u32, host: Name) -> Option<Nanos> {
-        let fault = self.open.iter_mut().find(|it| it.number == number && !it.is_narrowed)?;
+        let fault = self
+            .open
+            .iter_mut()
+            .find(|fault| fault.number == number && !fault.is_narrowed)?;
         let (State::ActiveUntil(_), [Action::Repair { hosts, impairment, .. }]) =
             (fault.state, &fault.effect.healing[..])
         else {
@@ -328,9 +331,9 @@ impl Ledger {
         let have_exited = verified
             .proofs
             .iter()
-            .all(|it| it.observed == Proof::EXITED_AFTER_SIGTERM);
+            .all(|proof| proof.observed == Proof::EXITED_AFTER_SIGTERM);
         let fault = self.open.iter_mut().find(|fault| fault.number == verified.fault);
-        if let Some(fault) = fault.filter(|it| it.awaits_exit() && have_exited && !verified.proofs.is_empty()) {
+        if let Some(fault) = fault.filter(|fault| fault.awaits_exit() && have_exited && !verified.proofs.is_empty()) {
             fault.state = State::ActiveUntil(fault.grace.take().map_or(now, |_| fault.ends));
         }
     }
@@ -338,7 +341,9 @@ impl Ledger {
     /// Sets the end of an active fault, unless it was ended early. `end` gets the planned duration.
     pub(crate) fn move_end(&mut self, number: u32, end: impl FnOnce(Nanos) -> Nanos) {
         let fault = self.open.iter_mut().find(|fault| fault.number == number);
-        if let Some(fault) = fault.filter(|it| matches!(it.state, State::ActiveUntil(_)) && it.lasting > Nanos::ZERO) {
+        if let Some(fault) =
+            fault.filter(|fault| matches!(fault.state, State::ActiveUntil(_)) && fault.lasting > Nanos::ZERO)
+        {
             fault.ends = end(fault.lasting);
             if fault.healed + 1 == fault.effect.healing.len() {
                 fault.state = State::ActiveUntil(fault.ends);

@@ -88,7 +88,7 @@ impl Catch {
             }
             WriteFault::LostAnswer => self.writes.first().is_some_and(|lost| lost.write.sent < write.sent),
         };
-        let weight = |it: &WriteEvent| (it.is_accepted(), it.outcome == WriteOutcome::Info, it.token);
+        let weight = |event: &WriteEvent| (event.is_accepted(), event.outcome == WriteOutcome::Info, event.token);
         if competes
             && let subject = self.subject(write)
             && let Some(rival) = self.rivals.get_mut(&subject)

@@ -79,7 +79,7 @@ impl TickLog {
         let is_spare = is_new && last.opening.frequent && !last.jobs.is_empty();
         let overdue = earlier
             .iter()
-            .rposition(|it| it.jobs.is_empty() && (is_spare || it.opening.tick == key));
+            .rposition(|tick| tick.jobs.is_empty() && (is_spare || tick.opening.tick == key));
         let tick = overdue.unwrap_or(earlier.len());
         self.ticks[tick].jobs.push((host, at));
         self.keys.insert(key.into(), Some(tick));

@@ -130,7 +130,11 @@ impl Writers {
                 host,
                 answer: Some(status),
             } => {
-                let reign = self.hosts.get(&host).filter(|it| it.keys > 0).map(|it| it.reign);
+                let reign = self
+                    .hosts
+                    .get(&host)
+                    .filter(|replica| replica.keys > 0)
+                    .map(|replica| replica.reign);
                 let role = reign.map_or(Role::Follower, |_| Role::Leader);
                 let answer = Some(Status { role, reign, ..status });
                 tell(event.process, event.kind, Body::Observe { host, answer })
@@ -149,7 +153,7 @@ impl Writers {
             self.hosts.remove(host);
             self.keys
                 .values_mut()
-                .for_each(|writers| writers.retain(|it| it.host != *host));
+                .for_each(|writers| writers.retain(|writer| writer.host != *host));
         }
         if let Some(host) = started {
             self.hosts.entry(host).or_default().started = event.time;
@@ -163,7 +167,7 @@ impl Writers {
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP;
             self.keys.retain(|key, writers| {
-                let idle = writers.extract_if(.., |it| now > it.last + self.idle);
+                let idle = writers.extract_if(.., |writer| now > writer.last + self.idle);
                 ended.extend(idle.map(|writer| (key.clone(), writer)));
                 !writers.is_empty()
             });
@@ -179,18 +183,23 @@ impl Writers {
         let mut events = Vec::new();
         let shape = self.shape;
         let is_signal = write.is_accepted() && (write.job.is_none() == shape.has_leaders() || shape.is_turns());
-        let runs = self.hosts.get(&host).is_some_and(|it| it.started <= write.sent);
+        let runs = self
+            .hosts
+            .get(&host)
+            .is_some_and(|replica| replica.started <= write.sent);
         let Some(key) = shape.key_of(write).filter(|_| is_signal && runs) else {
             return events;
         };
         let is_exclusive = shape.has_leaders() && shape.holders() == 1;
         let mut writers = self.keys.remove(key).unwrap_or_default();
-        let highest = writers.iter().filter_map(|it| it.token).max();
-        for old in writers.extract_if(.., |it| it.host == host && it.token < highest && highest < write.token) {
+        let highest = writers.iter().filter_map(|writer| writer.token).max();
+        for old in writers.extract_if(.., |writer| {
+            writer.host == host && writer.token < highest && highest < write.token
+        }) {
             self.end(key, &old, "it has a new token", &mut events);
         }
-        let own = writers.extract_if(.., |it| it.host == host).next();
-        let is_late = is_exclusive && writers.iter().any(|it| write.sent < it.since);
+        let own = writers.extract_if(.., |writer| writer.host == host).next();
+        let is_late = is_exclusive && writers.iter().any(|writer| write.sent < writer.since);
         if let Some(mut own) = own.or_else(|| (!is_late).then(|| self.begin(key, host, now, &mut events))) {
             let (first, count) = own.streak.unwrap_or((now, 0));
             let count = count.saturating_add(write.count());
@@ -292,7 +301,9 @@ mod tests {
         };
         let mut writers = Writers::new(shape, Nanos::secs(5));
         let mut events = Vec::new();
-        writers.hosts = ["c1", "c2"].map(|it| (it.parse().unwrap(), Replica::default())).into();
+        writers.hosts = ["c1", "c2"]
+            .map(|host| (host.parse().unwrap(), Replica::default()))
+            .into();
         for (millis, host, fields) in writes {
             let now = Nanos::millis(millis);
             let mut write = json!({"kind": "SET", "protocol": "redis", "outcome": "ok", "sent": now, "ended": now});

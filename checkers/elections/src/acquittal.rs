@@ -12,10 +12,12 @@ const WHY: &str = "no fault took effect, but the leader or the jobs were missing
                    lasting election";
 
 pub(crate) fn acquit_without_faults(verdicts: &mut [Verdict], state: &State) {
-    let fails = |it: &Verdict, guarantee: Guarantee| it.validity == Validity::Invalid && it.checker == guarantee.name();
+    let fails = |verdict: &Verdict, guarantee: Guarantee| {
+        verdict.validity == Validity::Invalid && verdict.checker == guarantee.name()
+    };
     let plan = &state.header.plan;
     let needs_no_signal = plan.subject() == Subject::Candidates || plan.deploy.has_clients();
-    if !verdicts.iter().any(|it| fails(it, Guarantee::Recovery))
+    if !verdicts.iter().any(|verdict| fails(verdict, Guarantee::Recovery))
         || state.shape.is_once()
         || state.fault_effects.effective_faults().next().is_some()
         || state.fault_log.faults().iter().any(|fault| fault.id.is_none())

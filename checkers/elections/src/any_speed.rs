@@ -57,7 +57,9 @@ impl Run<'_> {
             Body::Stalled { .. } => Some(Nanos::MAX),
             _ => None,
         });
-        stalls.max().is_some_and(|it| it <= self.header.max_scheduling_delay())
+        stalls
+            .max()
+            .is_some_and(|stall| stall <= self.header.max_scheduling_delay())
     }
 
     fn time_at_full_pace(&self, anomaly: &Anomaly) -> Nanos {
@@ -72,16 +74,16 @@ impl Run<'_> {
     fn was_real_since_start(&self, anomaly: &Anomaly) -> bool {
         let events = &self.events[..self
             .events
-            .partition_point(|it| Some(&it.index) <= anomaly.evidence.first())];
-        let own = events.last().and_then(|it| it.body.host());
+            .partition_point(|event| Some(&event.index) <= anomaly.evidence.first())];
+        let own = events.last().and_then(|event| event.body.host());
         let speed = |event: &Event| match &event.body {
             Body::Speed(_, report) => Some(report.factor),
             _ => None,
         };
-        let is_start = |it: &Event| matches!(it.body, Body::Started { host, .. } if Some(host) == own);
+        let is_start = |event: &Event| matches!(event.body, Body::Started { host, .. } if Some(host) == own);
         events.iter().rposition(is_start).is_some_and(|start| {
             let (before, since) = events.split_at(start);
-            before.iter().rev().find_map(speed) == Some(1) && since.iter().filter_map(speed).all(|it| it == 1)
+            before.iter().rev().find_map(speed) == Some(1) && since.iter().filter_map(speed).all(|factor| factor == 1)
         })
     }
 
@@ -91,22 +93,24 @@ impl Run<'_> {
         let verdicts = self
             .verdicts
             .iter()
-            .filter(|it| it.checker == Guarantee::LockExpiry.name());
+            .filter(|verdict| verdict.checker == Guarantee::LockExpiry.name());
         let evidence: Vec<_> = verdicts
-            .flat_map(|it| &it.anomalies)
-            .flat_map(|it| &it.evidence)
+            .flat_map(|verdict| &verdict.anomalies)
+            .flat_map(|anomaly| &anomaly.evidence)
             .collect();
         let is_accused = |grant: &&Grant| grant.events.iter().any(|(at, _)| evidence.contains(&&at.index));
         let keys: Vec<_> = log.grants().iter().filter(is_accused).map(Grant::key).collect();
         let has_died = |grant: &Grant| {
             self.faults.faults().iter().any(|fault| {
-                let hits_holder = grant.holder.is_some_and(|it| fault.action.hosts().contains(&it));
+                let hits_holder = grant
+                    .holder
+                    .is_some_and(|holder| fault.action.hosts().contains(&holder));
                 let ends = matches!(fault.kind, FaultKind::Kill | FaultKind::Terminate);
                 (ends
                     || fault
                         .action
                         .step_fault()
-                        .is_some_and(|it| it.disturbance == Disturbance::Crash))
+                        .is_some_and(|step_fault| step_fault.disturbance == Disturbance::Crash))
                     && hits_holder
                     && fault.to > grant.from().time
             })
@@ -133,14 +137,17 @@ pub fn proven_at_any_speed<'a>(
     };
     let mut proven = Vec::new();
     for verdict in verdicts {
-        if let Some(guarantee) = Guarantee::ALL.into_iter().find(|it| it.name() == verdict.checker) {
+        if let Some(guarantee) = Guarantee::ALL
+            .into_iter()
+            .find(|guarantee| guarantee.name() == verdict.checker)
+        {
             let holds = |anomaly: &&Anomaly| PROOFS.iter().any(|(_, holds)| holds(guarantee, anomaly, &run));
             proven.extend(
                 verdict
                     .anomalies
                     .iter()
                     .find(holds)
-                    .map(|it| (verdict.checker.as_str(), it)),
+                    .map(|anomaly| (verdict.checker.as_str(), anomaly)),
             );
         }
     }

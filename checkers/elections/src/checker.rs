@@ -242,8 +242,8 @@ impl Judge {
         crate::overload::doubt_after_stall(&mut verdicts, &self.state);
         // Whether a run has a lock server shows only in its history.
         if self.state.grants.witnesses().is_empty() {
-            let unasked =
-                lock_promises::GUARANTEES.map(|it| (!lock_promises::is_promised(&self.state, it)).then_some(it.name()));
+            let unasked = lock_promises::GUARANTEES
+                .map(|guarantee| (!lock_promises::is_promised(&self.state, guarantee)).then_some(guarantee.name()));
             verdicts.retain(|verdict| !unasked.contains(&Some(&verdict.checker)));
         }
         verdicts

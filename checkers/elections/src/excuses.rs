@@ -168,10 +168,9 @@ pub(crate) fn of_rows<'a>(state: &'a State, fact: &Fact, wrong: u64, all: u64) -
         fault.into_iter().for_each(|fault| excuse.add(fault));
     }
     let duration = fact.to - state.phases.get(&RunPhase::Faults).map_or(Nanos::ZERO, |at| at.time);
-    let explained = excuse
-        .faults
-        .iter()
-        .fold(Nanos::ZERO, |sum, it| sum + longest_overlap(state, it).min(duration));
+    let explained = excuse.faults.iter().fold(Nanos::ZERO, |sum, fault| {
+        sum + longest_overlap(state, fault).min(duration)
+    });
     let rate = all as f64 / duration.as_secs_f64();
     if excuse.is_complete() && wrong as f64 > 1.0 + rate * explained.as_secs_f64() {
         let own: Vec<_> = reigns.iter().filter(|reign| fact.hosts.contains(&reign.host)).collect();
@@ -322,8 +321,8 @@ fn is_between_servers(state: &State, fault: &LoggedFault, rivals: &Rivals) -> bo
 fn were_elected_after_pause(state: &State, rivals: &Rivals, fault: &LoggedFault) -> bool {
     let is_later = |host: &Name| {
         let mut reigns = state.beliefs.reigns().iter();
-        let reign = reigns.rfind(|it| it.host == *host && it.first_evidence.time <= rivals.began);
-        reign.is_some_and(|it| it.first_evidence.time > fault.from + TOLERANCE + state.scheduling_delay)
+        let reign = reigns.rfind(|reign| reign.host == *host && reign.first_evidence.time <= rivals.began);
+        reign.is_some_and(|reign| reign.first_evidence.time > fault.from + TOLERANCE + state.scheduling_delay)
     };
     fault.kind == FaultKind::Pause
         && rivals

@@ -46,7 +46,7 @@ pub(crate) fn judge(state: &State) -> Verdict {
             continue;
         };
         let is_early = healed.is_none_or(|healed| at < healed);
-        let held = own.filter(|(earlier, _, it)| !is_early && Some(earlier) < healed && it.error.is_none());
+        let held = own.filter(|(earlier, _, check)| !is_early && Some(earlier) < healed && check.error.is_none());
         let since = held.map(|(earlier, ..)| earlier.time).max().unwrap_or(Nanos::ZERO);
         let when = if is_early {
             "before the first fault"

@@ -63,7 +63,7 @@ pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) 
     Verdict::new(
         Guarantee::Progress.name(),
         summary,
-        found.into_iter().map(|it| it.judge(state)).collect(),
+        found.into_iter().map(|fact| fact.judge(state)).collect(),
     )
 }
 

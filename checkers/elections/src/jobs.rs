@@ -82,7 +82,11 @@ fn may_be_harmless(runs: &[JobRun], state: &State) -> bool {
         pair[0].is_unacknowledged
             || (pair[1].is_write
                 && !pair[1].adds
-                && state.fault_log.faults().iter().any(|it| it.is_active_in(from, to)))
+                && state
+                    .fault_log
+                    .faults()
+                    .iter()
+                    .any(|fault| fault.is_active_in(from, to)))
     };
     let promises = &state.header.plan.deploy.promises;
     !promises.contains_key(&Guarantee::ExactlyOnce) && runs.windows(2).all(is_retry)
@@ -221,8 +225,8 @@ fn may_be_stretched(runs: &[JobRun], log: &JobLog, state: &State) -> bool {
             .fault_log
             .faults()
             .iter()
-            .filter(|it| it.is_active_in(from.time, to.time));
-        let mut changes = log.ticks.ticks.iter().filter(|it| it.opening.change.is_some());
+            .filter(|fault| fault.is_active_in(from.time, to.time));
+        let mut changes = log.ticks.ticks.iter().filter(|tick| tick.opening.change.is_some());
         log.ticks.skipped_between(from, end) * 2 > state.header.failure_timeout()
             && !faults.any(|fault| excuses::touches(state, fault, &[pair[0].host, pair[1].host]))
             && !changes.any(|tick| tick.jobs.contains(&(pair[1].host, to)))
@@ -251,7 +255,10 @@ fn missed_ticks(log: &JobLog, state: &State) -> (Option<u64>, String) {
             missing_rows(log.rows.keys().map(String::as_str)),
             " between the first and the last row",
         ),
-        _ => (log.key_ticks().map(|it| it.missed(from.unwrap_or_default(), end)), ""),
+        _ => (
+            log.key_ticks().map(|ticks| ticks.missed(from.unwrap_or_default(), end)),
+            "",
+        ),
     };
     let longest = log.gaps(end.unwrap_or_default()).map(|gap| gap.duration).max();
     let text = match (missed, longest.filter(|longest| *longest > log.rhythm.overdue())) {
@@ -283,12 +290,14 @@ fn once(log: &JobLog, state: &State) -> Verdict {
     let is_stretched = |key: &str| {
         log.runs
             .get(key)
-            .is_some_and(|it| it.len() > 1 && may_be_stretched(it, log, state))
+            .is_some_and(|runs| runs.len() > 1 && may_be_stretched(runs, log, state))
     };
-    if let Some((key, _)) = of_runs
-        .first()
-        .filter(|_| of_runs.iter().chain(&of_rows).all(|it| is_stretched(it.0)))
-    {
+    if let Some((key, _)) = of_runs.first().filter(|_| {
+        of_runs
+            .iter()
+            .chain(&of_rows)
+            .all(|repetition| is_stretched(repetition.0))
+    }) {
         return unknown(&format!(
             "job {key} ran again after the clocks had skipped ahead, and its first run may not have ended: add \
              finished to the table observe, and let the group key name the tick"
@@ -314,11 +323,11 @@ fn once(log: &JobLog, state: &State) -> Verdict {
     };
     // Rows show what became of each write.
     let writes = Some(&state.writes).filter(|_| !state.shape.has_job_rows());
-    let doubt = writes.and_then(|it| it.doubt_about_jobs(&state.header.plan, &state.fault_log));
+    let doubt = writes.and_then(|writes| writes.doubt_about_jobs(&state.header.plan, &state.fault_log));
     if let Some(why) = doubt.filter(|_| of_runs.is_empty()) {
         return unknown(&why);
     }
-    let caveats = writes.map(|it| it.caveats_of_jobs()).unwrap_or_default();
+    let caveats = writes.map(|writes| writes.caveats_of_jobs()).unwrap_or_default();
     let (missed, gaps) = missed_ticks(log, state);
     let summary = format!(
         "{repeated} of {} ran more than once{caveats}{gaps}",

@@ -52,7 +52,7 @@ const DOUBTS: [(&str, Doubt); 7] = [
         "A read returns a value that nobody wrote, after a fault has corrupted a file.",
         |fact, state| {
             let mut faults = state.fault_log.faults().iter();
-            fact.kind == Kind::Invention && faults.any(|it| it.kind == FaultKind::Corrupt && it.from < fact.to)
+            fact.kind == Kind::Invention && faults.any(|fault| fault.kind == FaultKind::Corrupt && fault.from < fact.to)
         },
     ),
     (
@@ -67,7 +67,7 @@ fn have_run_early(end: Nanos, state: &State) -> bool {
     let starts = state.activity.jobs.as_ref().map_or(&[][..], |jobs| &jobs.starts);
     state.fault_log.faults().iter().any(|fault| {
         let is_ahead = matches!(&fault.action, Action::Clock { skew, .. } if skew.offset.0 > 0);
-        let (before, since) = starts.split_at(starts.partition_point(|it| it.time < fault.from));
+        let (before, since) = starts.split_at(starts.partition_point(|start| start.time < fault.from));
         before
             .first()
             .filter(|_| is_ahead && fault.from < end)
@@ -173,9 +173,11 @@ impl Fact {
 pub fn rules() -> String {
     let mut text = String::from("| fact | guarantee | severity | excuse |\n|---|---|---|---|\n");
     for (kind, weight, reach, fact) in TABLE {
-        let broken = Guarantee::ALL.into_iter().filter(|it| kind.can_break(*it));
+        let broken = Guarantee::ALL
+            .into_iter()
+            .filter(|guarantee| kind.can_break(*guarantee));
         let broken = broken
-            .map(|it| format!("`{}`", it.name()))
+            .map(|guarantee| format!("`{}`", guarantee.name()))
             .collect::<Vec<_>>()
             .join(", ");
         let severity = match weight {
@@ -186,7 +188,7 @@ pub fn rules() -> String {
         // An excuse changes nothing about a hazard, and is only named.
         let excuse = Reach::TEXTS
             .iter()
-            .find(|it| it.0 == *reach && *weight != Weight::Hazard);
+            .find(|excuse| excuse.0 == *reach && *weight != Weight::Hazard);
         let excuse = excuse.map_or("", |(_, name, _)| name);
         text += &format!("|{fact} | {broken} | {severity} | {excuse} |\n");
     }

@@ -42,7 +42,12 @@ pub(crate) fn scope(checker: &str) -> Option<Scope> {
         Ok(EpochsPerObserver | EpochsInRealTime | TokenPerReign | TokensInRealTime) => Some(Scope::AnyKey),
         Ok(OrderedEffects | StepDown) => Some(Scope::EveryKey),
         Ok(Progress | Stability | Recovery | FinalAgreement) => Some(Scope::RequiredKeys),
-        _ if lock_promises::GUARANTEES.iter().any(|it| it.name() == checker) => Some(Scope::AnyKey),
+        _ if lock_promises::GUARANTEES
+            .iter()
+            .any(|guarantee| guarantee.name() == checker) =>
+        {
+            Some(Scope::AnyKey)
+        }
         _ => (checker == "signals").then_some(Scope::EveryKey),
     }
 }

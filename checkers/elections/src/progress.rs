@@ -117,7 +117,7 @@ fn find_majority(state: &State) -> Option<Majority> {
     let servers = (0..voters.len())
         .step_by(step)
         .map(group_from)
-        .find(|group| group.len() > half && state.has_majority_of_each_kind(|it| group.contains(it)))?;
+        .find(|group| group.len() > half && state.has_majority_of_each_kind(|host| group.contains(host)))?;
     let can_lead = |host| servers.contains(&host) || (faults.is_healthy(host) && is_connected(host, &servers));
     let is_reachable =
         |host| !faults.is_stopped(host) && !servers.iter().all(|server| faults.are_separated(host, *server));
@@ -180,7 +180,11 @@ impl Checker for Progress {
             _ => state.faults.last_change == Some(at),
         };
         if let Body::Started { host, incarnation: 2.. } = event.body {
-            self.has_new_server |= state.header.hosts.iter().any(|it| it.name == host && it.is_replica());
+            self.has_new_server |= state
+                .header
+                .hosts
+                .iter()
+                .any(|other| other.name == host && other.is_replica());
         }
         // Hundreds of hosts can start together. One search after the last start is enough.
         if state.header.hosts.len() > LARGE_CLUSTER_THRESHOLD
@@ -267,7 +271,7 @@ impl Checker for Progress {
             ),
         };
         let found = self.anomalies.drain(..).chain(self.hangs.found.drain(..));
-        let mut verdict = Verdict::new(CHECKER.name, summary, found.map(|it| it.judge(state)).collect());
+        let mut verdict = Verdict::new(CHECKER.name, summary, found.map(|fact| fact.judge(state)).collect());
         let outages = state.outages();
         let times = outages.times(|fault| fault.is_some());
         verdict.measurements = percentiles("fault to election", times);

@@ -40,7 +40,7 @@ impl Checker for Starts {
                 .header
                 .hosts
                 .iter()
-                .any(|it| it.name == name && it.accepts_operations)
+                .any(|host| host.name == name && host.accepts_operations)
         };
         match &event.body {
             &Body::Started { host, .. } if is_replica(host) => _ = self.open.insert(host, event.position()),
@@ -53,7 +53,8 @@ impl Checker for Starts {
 
     fn finish(&mut self, state: &State) -> Verdict {
         let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::Recovery, why);
-        let [Some(healed), Some(end)] = [RunPhase::Recovery, RunPhase::Final].map(|it| state.phases.get(&it)) else {
+        let [Some(healed), Some(end)] = [RunPhase::Recovery, RunPhase::Final].map(|phase| state.phases.get(&phase))
+        else {
             return unknown("the run ended before the end of the recovery phase");
         };
         if self.open.is_empty() {

@@ -358,7 +358,10 @@ impl State {
 
     pub fn has_steady_work(&self) -> bool {
         let rhythm = &self.activity.work.rhythm;
-        rhythm.is_steady(&self.fault_log) && self.max_recovery_time().is_some_and(|it| !rhythm.is_too_rare_for(it))
+        rhythm.is_steady(&self.fault_log)
+            && self
+                .max_recovery_time()
+                .is_some_and(|bound| !rhythm.is_too_rare_for(bound))
     }
 
     /// Returns the shifts of all workers. If no replica has ever shown a step-down, a long silence ends a shift too.

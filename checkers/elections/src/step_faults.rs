@@ -69,7 +69,7 @@ impl Checker for StepFaults {
         let why = match catches
             .clone()
             .next()
-            .map(|it| (it.fault.disturbance.is_of_answer(), &it.fault.step))
+            .map(|catch| (catch.fault.disturbance.is_of_answer(), &catch.fault.step))
         {
             Some((false, step)) => format!("no target sent {step}"),
             Some((true, step)) => format!("no target sent {step}, or the server refused it each time"),

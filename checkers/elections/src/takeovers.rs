@@ -131,7 +131,10 @@ impl Removal {
 
     /// A program that shuts down may keep its lock until it exits.
     fn has_stepped_down(&self, holders: &Holders, state: &State) -> bool {
-        let is_terminated = self.faults.values().any(|it| matches!(it, Action::Terminate { .. }));
+        let is_terminated = self
+            .faults
+            .values()
+            .any(|action| matches!(action, Action::Terminate { .. }));
         let leads = match state.shape.is_keyed() {
             true => self
                 .keys
@@ -163,7 +166,9 @@ impl Removal {
 
     fn note_successor(&mut self, event: &Event, state: &State) {
         self.fellows.retain(|host| state.beliefs.believes_it_leads(*host));
-        let claim = state.belief_from_event.filter(|it| it.leadership_claim().is_some());
+        let claim = state
+            .belief_from_event
+            .filter(|belief| belief.leadership_claim().is_some());
         let (host, key) = match (&event.body, claim) {
             (Body::KeyElected { host, key, .. }, _) => (*host, key.as_str()),
             (body, _) if !state.shape.has_leaders() && state.shape.started_job(body).is_some() => {
@@ -195,13 +200,16 @@ impl Removal {
             .caught_steps
             .0
             .values()
-            .any(|it| it.caught.is_some() && it.released.is_none());
+            .any(|catch| catch.caught.is_some() && catch.released.is_none());
         if !is_possible || is_held || matches!(event.body, Body::Stalled { .. }) {
             self.chance = is_possible.then_some(event.time);
             return;
         }
         let since = *self.chance.get_or_insert(event.time);
-        let Some(answer) = state.belief_from_event.filter(|it| self.can_take_over(it.host, state)) else {
+        let Some(answer) = state
+            .belief_from_event
+            .filter(|belief| self.can_take_over(belief.host, state))
+        else {
             return;
         };
         let started = state.last_finished_restart(state.observed_hosts().filter(|host| *host != self.victim));
@@ -255,7 +263,8 @@ fn keys_of(victim: Name, holders: &Holders, state: &State) -> BTreeSet<String> {
 impl Takeovers {
     /// Returns the victims whose faults must go on.
     pub fn held_hosts(&self, now: Nanos, state: &State) -> Vec<Name> {
-        let is_open = |it: &&Removal| it.chance.is_some() && it.proof.is_none() && it.is_long(now, state);
+        let is_open =
+            |removal: &&Removal| removal.chance.is_some() && removal.proof.is_none() && removal.is_long(now, state);
         let replaced = self
             .held_until
             .iter()
@@ -263,7 +272,7 @@ impl Takeovers {
         self.open
             .iter()
             .filter(is_open)
-            .map(|it| it.victim)
+            .map(|removal| removal.victim)
             .chain(replaced)
             .collect()
     }
@@ -272,9 +281,9 @@ impl Takeovers {
         let only_disturbs = matches!(step.kind, FaultKind::Packet | FaultKind::Clock | FaultKind::Cpu)
             || step.action.step_fault().is_some();
         let stops_all =
-            step.action.cut_links().is_none() && state.observed_hosts().all(|it| step.targets.contains(&it));
+            step.action.cut_links().is_none() && state.observed_hosts().all(|host| step.targets.contains(&host));
         // Replicas that elect through built-in servers do not need the links between them.
-        let is_between_replicas = |link: &Link| [link.src, link.dst].iter().all(|it| is_candidate(*it, state));
+        let is_between_replicas = |link: &Link| [link.src, link.dst].iter().all(|host| is_candidate(*host, state));
         let is_unused = state.header.plan.deploy.server_system.is_some()
             && step
                 .action
@@ -288,7 +297,7 @@ impl Takeovers {
             return;
         };
         for &victim in &step.targets {
-            if let Some(known) = self.open.iter_mut().find(|it| it.victim == victim) {
+            if let Some(known) = self.open.iter_mut().find(|removal| removal.victim == victim) {
                 known.faults.insert(step.fault, step.action.clone());
                 continue;
             }
@@ -359,7 +368,7 @@ impl Checker for Takeovers {
         }
         for removal in self
             .open
-            .extract_if(.., |it| it.keys.is_empty() || it.faults.is_empty())
+            .extract_if(.., |removal| removal.keys.is_empty() || removal.faults.is_empty())
             .collect::<Vec<_>>()
         {
             self.close(removal, event.time, state);

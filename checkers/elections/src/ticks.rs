@@ -38,7 +38,7 @@ fn missed(&(tick, [due, closed]): &Past, state: &State) -> Fact {
 fn unfinished<'a>(past: &'a [Past]) -> impl Iterator<Item = Fact> + 'a {
     let judged = &past[..past.iter().rposition(|(tick, _)| tick.is_finished).unwrap_or(0)];
     judged.iter().filter_map(|&(tick, [_, closed])| {
-        let &(host, start) = tick.jobs.last().filter(|it| !tick.is_finished && it.1 < closed)?;
+        let &(host, start) = tick.jobs.last().filter(|job| !tick.is_finished && job.1 < closed)?;
         let story = vec![
             format!("{host} started the job (#{}).", start.index),
             format!(
@@ -83,10 +83,14 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         .ticks
         .ticks
         .iter()
-        .filter_map(|it| Some((it, [it.due?, it.closed?])))
+        .filter_map(|tick| Some((tick, [tick.due?, tick.closed?])))
         .collect();
     // A replica whose clock was ahead may have run such a job early.
-    let skewed = state.fault_log.faults().iter().find(|it| it.kind == FaultKind::Clock);
+    let skewed = state
+        .fault_log
+        .faults()
+        .iter()
+        .find(|fault| fault.kind == FaultKind::Clock);
     past.retain(|(tick, [due, _])| {
         !(tick.jobs.is_empty() && tick.opening.frequent && skewed.is_some_and(|fault| fault.from < due.time))
     });
@@ -95,7 +99,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         Some(stall) => vec![stall],
         None => without_job
             .iter()
-            .map(|it| missed(it, state))
+            .map(|tick| missed(tick, state))
             .chain(unfinished(&past))
             .collect::<Vec<_>>(),
     };
@@ -110,7 +114,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     let mut verdict = Verdict::new(
         CHECKER.name,
         summary,
-        found.into_iter().map(|it| it.judge(state)).collect(),
+        found.into_iter().map(|fact| fact.judge(state)).collect(),
     );
     verdict.measurements = vec![figure("missed ticks", without_job.len() as f64, "")];
     verdict

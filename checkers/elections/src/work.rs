@@ -194,7 +194,12 @@ impl<'a> Overlap<'a> {
             false => format!("{names} worked alternately, and {none} was elected between its own two {units}."),
         }];
         story.extend(proof.iter().map(|(shift, line)| line.sentence(shift.host)));
-        if crate::has_only_work(&state.header) && state.fault_log.faults().iter().all(|it| it.from > self.interval().0)
+        if crate::has_only_work(&state.header)
+            && state
+                .fault_log
+                .faults()
+                .iter()
+                .all(|fault| fault.from > self.interval().0)
         {
             story.push(
                 "If any replica may work, but one at a time, set shape = \"turns\": see `splitbrain man turns`.".into(),
@@ -260,7 +265,7 @@ impl Checker for Work {
             .plan
             .deploy
             .judged_signal()
-            .is_some_and(|it| it.work.is_some());
+            .is_some_and(|signal| signal.work.is_some());
         let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::ExclusiveWork, why);
         match state.activity.work.longest_ordered_sequence() {
             n if n <= PROOF && !has_lines => {
@@ -286,7 +291,7 @@ impl Checker for Work {
         let mut anomalies = Vec::new();
         for overlap in [written, logged]
             .iter()
-            .flat_map(|it| overlaps(it, state.shape.holders()))
+            .flat_map(|work| overlaps(work, state.shape.holders()))
         {
             let found = overlap.describe(state);
             let duration = overlap.duration(state);

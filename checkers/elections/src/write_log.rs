@@ -163,7 +163,11 @@ impl WriteLog {
         let unjudged =
             (self.unjudged > 0).then(|| count(self.unjudged, "write has", "writes have") + " no known outcome");
         let unread = self.lost.as_ref().or(self.unreadable.as_ref()).map(describe);
-        unjudged.iter().chain(&unread).map(|it| format!("; {it}")).collect()
+        unjudged
+            .iter()
+            .chain(&unread)
+            .map(|caveat| format!("; {caveat}"))
+            .collect()
     }
 
     /// The same, after the number of jobs that ran twice if these writes took effect.
@@ -179,7 +183,7 @@ impl WriteLog {
     }
 
     fn doubtful_jobs(&self) -> impl Iterator<Item = (&str, &[Attempt])> {
-        let accepted = |all: &[Attempt]| all.iter().filter(|it| it.unjudged_kind.is_none()).count();
+        let accepted = |all: &[Attempt]| all.iter().filter(|attempt| attempt.unjudged_kind.is_none()).count();
         let all = self.attempts.iter().map(|((job, ..), all)| (job.as_str(), &all[..]));
         all.filter(move |(_, all)| all.len() > 1 && accepted(all) < 2)
     }
@@ -190,13 +194,16 @@ impl WriteLog {
         let has_fault_before = |time| faults.faults().iter().any(|fault| fault.from <= time);
         let is_strict = plan.deploy.promises.contains_key(&Guarantee::ExactlyOnce);
         self.doubtful_jobs().find_map(|(job, all)| {
-            let counts = |it: &&Attempt| {
-                let may_have_added = it.change == Some(WriteChange::Addition)
+            let counts = |attempt: &&Attempt| {
+                let may_have_added = attempt.change == Some(WriteChange::Addition)
                     && !self.refuses_repetitions
                     && plan.deploy.invariants.is_empty()
-                    && !it.was_stopped(faults)
-                    && !it.went_to_dead_server(faults);
-                it.unjudged_kind.is_none() || it.is_undecided || may_have_added || !has_fault_before(it.ended)
+                    && !attempt.was_stopped(faults)
+                    && !attempt.went_to_dead_server(faults);
+                attempt.unjudged_kind.is_none()
+                    || attempt.is_undecided
+                    || may_have_added
+                    || !has_fault_before(attempt.ended)
             };
             all.iter()
                 .filter(counts)
@@ -206,7 +213,9 @@ impl WriteLog {
                     let from = pair[0].sent - REACTION;
                     let to = pair[1].ended;
                     let is_retry = !pair[1].adds && faults.faults().iter().any(|fault| fault.is_active_in(from, to));
-                    let (host, kind) = pair.iter().find_map(|it| Some((it.host, it.unjudged_kind.as_ref()?)))?;
+                    let (host, kind) = pair
+                        .iter()
+                        .find_map(|attempt| Some((attempt.host, attempt.unjudged_kind.as_ref()?)))?;
                     (is_strict || !is_retry).then(|| {
                         format!(
                             "job {job} may have run twice, because no answer shows whether the {kind} of {host} took \
@@ -253,7 +262,7 @@ impl WriteLog {
             return Some(format!(
                 "no request matched writes = '{pattern}'; {}{}: correct the pattern, or see `splitbrain man writes`",
                 self.nearest(pattern),
-                unread.map_or(String::new(), |it| format!("; {}", describe(it)))
+                unread.map_or(String::new(), |unread| format!("; {}", describe(unread)))
             ));
         };
         let is_empty = |group: &&str| has_group(pattern, group) && !matches.groups.contains(*group);
@@ -296,10 +305,10 @@ impl WriteLog {
     /// Returns the reason why a run without an anomaly proves nothing, with a remedy.
     pub fn problem(&self, header: &Header, faults: &FaultLog) -> Option<String> {
         let mut patterns = header.plan.deploy.write_patterns().iter().enumerate();
-        let loss = |it: &(Name, UnreadTraffic)| {
+        let loss = |unread: &(Name, UnreadTraffic)| {
             format!(
                 "{}, so writes may be missing: see `splitbrain man writes`",
-                describe(it)
+                describe(unread)
             )
         };
         patterns

@@ -63,8 +63,15 @@ impl Write {
 }
 
 fn describe(title: String, writes: &[&Write]) -> Fact {
-    let tell = |it: &&Write| format!("{} {}, and it was accepted (#{}).", it.host, it.action(), it.at.index);
-    let (evidence, hosts): (Vec<_>, Vec<_>) = writes.iter().map(|it| (it.at, it.host)).unzip();
+    let tell = |write: &&Write| {
+        format!(
+            "{} {}, and it was accepted (#{}).",
+            write.host,
+            write.action(),
+            write.at.index
+        )
+    };
+    let (evidence, hosts): (Vec<_>, Vec<_>) = writes.iter().map(|write| (write.at, write.host)).unzip();
     let story = writes.iter().map(tell).collect();
     fact(Guarantee::OrderedEffects, title, story, &evidence, &hosts)
 }
@@ -81,15 +88,17 @@ fn wrong_tokens(writes: &[Write]) -> Vec<Fact> {
             highest
                 .last()
                 .copied()
-                .filter(|it| it.token > write.token)
+                .filter(|earlier| earlier.token > write.token)
                 .unwrap_or(write),
         );
         let (Some(token), host) = (write.token, write.host) else {
             continue;
         };
         let before = highest[..write.predecessors(&writes[..highest.len()])].last().copied();
-        let owner = owners.insert(token, write).filter(|it| it.host != host);
-        if let Some((before, high)) = before.and_then(|it| Some((it, it.token.filter(|high| *high > token)?))) {
+        let owner = owners.insert(token, write).filter(|owner| owner.host != host);
+        if let Some((before, high)) =
+            before.and_then(|earlier| Some((earlier, earlier.token.filter(|high| *high > token)?)))
+        {
             if seen.insert((token, high)) {
                 let action = write.action();
                 let other = before.host;
@@ -112,16 +121,16 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
     };
     let mut seen = BTreeSet::new();
     let mut found = Vec::new();
-    for (n, write) in writes.iter().enumerate().filter(|(_, it)| it.token.is_none()) {
+    for (n, write) in writes.iter().enumerate().filter(|(_, write)| write.token.is_none()) {
         let pair = |other: &Write| (write.host.min(other.host), write.host.max(other.host));
         let before = writes[..write.predecessors(writes)].last();
-        let Some(before) = before.filter(|it| it.host != write.host && !seen.contains(&pair(it))) else {
+        let Some(before) = before.filter(|earlier| earlier.host != write.host && !seen.contains(&pair(earlier))) else {
             continue;
         };
         let after = writes[n..]
             .iter()
-            .find(|it| it.host != write.host && it.sent > write.ended);
-        let Some(after) = after.filter(|it| it.host == before.host) else {
+            .find(|later| later.host != write.host && later.sent > write.ended);
+        let Some(after) = after.filter(|later| later.host == before.host) else {
             continue;
         };
         let new = elected(before.host, after.at.time + SIGNAL_LAG).filter(|at| *at <= write.at.time);
@@ -132,8 +141,8 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
         };
         let mut soon = writes[n..]
             .iter()
-            .take_while(|it| it.ended <= write.ended + notice_time(state));
-        let goes_on = |it: &Write| it.host == write.host && it.sent > after.at.time;
+            .take_while(|later| later.ended <= write.ended + notice_time(state));
+        let goes_on = |later: &Write| later.host == write.host && later.sent > after.at.time;
         if old.is_some() && old < new && seen.insert(pair(before)) && !soon.any(goes_on) {
             let host = write.host;
             let action = write.action();
@@ -152,7 +161,8 @@ impl Checker for WriteOrder {
 
     fn process_event(&mut self, event: &Event, _: &State) {
         let of_key = event.without_key();
-        if let (key, Body::Elected { host, .. }) = of_key.as_ref().map_or(("", &event.body), |(key, it)| (*key, it)) {
+        if let (key, Body::Elected { host, .. }) = of_key.as_ref().map_or(("", &event.body), |(key, body)| (*key, body))
+        {
             self.elections.entry(key.into()).or_default().push((*host, event.time));
         }
         let Some((host, write)) = event.write() else { return };

@@ -35,7 +35,7 @@ pub(crate) fn whole_lines(frames: impl Iterator<Item = (bool, Bytes)>) -> impl I
                 return Some(pending.split_to(end).freeze());
             }
         }
-        let rest = streams.iter_mut().find(|it| !it.is_empty())?;
+        let rest = streams.iter_mut().find(|stream| !stream.is_empty())?;
         rest.extend_from_slice(b"\n");
         Some(rest.split().freeze())
     })

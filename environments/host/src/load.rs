@@ -75,10 +75,10 @@ pub fn run_queue() -> f64 {
 fn parse_run_queue(stat: &str) -> f64 {
     let processors = stat
         .lines()
-        .filter(|it| it.starts_with("cpu") && !it.starts_with("cpu "));
+        .filter(|line| line.starts_with("cpu") && !line.starts_with("cpu "));
     let running = stat
         .lines()
-        .find_map(|it| it.strip_prefix("procs_running ")?.parse::<u32>().ok());
+        .find_map(|line| line.strip_prefix("procs_running ")?.parse::<u32>().ok());
     f64::from(running.unwrap_or(0).saturating_sub(1)) / processors.count().max(1) as f64
 }
 

@@ -411,7 +411,9 @@ fn last_words(text: &str) -> Option<String> {
     let mut lines: Vec<_> = lines.filter(|line| !line.starts_with(RECORDED_LINE)).collect();
     // Without a frame, indented lines can be the message itself.
     if let Some(error) = lines.iter().rposition(|line| !follows_error(line))
-        && lines[error + 1..].iter().any(|it| it.trim_start().starts_with("at "))
+        && lines[error + 1..]
+            .iter()
+            .any(|line| line.trim_start().starts_with("at "))
     {
         lines.truncate(error + 1);
     }

@@ -107,7 +107,10 @@ mod tests {
             is_under_test: true,
         };
         let found = of_process(&process, &["s1".into(), "s2".into()]);
-        let found: Vec<_> = found.iter().map(|it| (it.host.as_str(), it.port)).collect();
+        let found: Vec<_> = found
+            .iter()
+            .map(|endpoint| (endpoint.host.as_str(), endpoint.port))
+            .collect();
         assert_eq!(
             found,
             [

@@ -211,14 +211,14 @@ impl Governor {
         let reports = self.backend.pace(order)?;
         let obstacle = reports
             .iter()
-            .find_map(|(host, it)| Some(format!("{host}: {}", it.obstacle.as_ref()?)));
+            .find_map(|(host, report)| Some(format!("{host}: {}", report.obstacle.as_ref()?)));
         obstacle.map_or(Ok(reports), Err)
     }
 
     /// Returns the real time since the last measurement, and the demand in this time.
     fn measure(&mut self, reports: &[(Name, PaceReport)]) -> (Duration, f64) {
         let elapsed = std::mem::replace(&mut self.measured, Instant::now()).elapsed();
-        let busy = reports.iter().map(|(_, it)| it.busy).max().unwrap_or(0);
+        let busy = reports.iter().map(|(_, report)| report.busy).max().unwrap_or(0);
         (elapsed, busy as f64 / elapsed.as_nanos() as f64)
     }
 
@@ -229,7 +229,11 @@ impl Governor {
             return Ok(false);
         }
         let (elapsed, demand) = self.measure(&self.ask(PaceOrder::Report)?);
-        let is_busy = demand > DEMAND || self.ask(PaceOrder::FindRunning)?.iter().any(|(_, it)| it.is_running);
+        let is_busy = demand > DEMAND
+            || self
+                .ask(PaceOrder::FindRunning)?
+                .iter()
+                .any(|(_, report)| report.is_running);
         self.restless = if is_busy {
             self.restless + elapsed
         } else {
@@ -288,8 +292,10 @@ impl Governor {
             _ if !self.shaped_links.is_empty() => self.cruise,
             true => 1,
             false if self.pacing.is_auto => {
-                let tolerances = reports.iter().filter_map(|(_, it)| it.tolerance);
-                let most = tolerances.map(|it| tolerable(it, delay)).fold(most, u32::min);
+                let tolerances = reports.iter().filter_map(|(_, report)| report.tolerance);
+                let most = tolerances
+                    .map(|tolerance| tolerable(tolerance, delay))
+                    .fold(most, u32::min);
                 affordable(self.cruise, most, demand, delay, self.pacing.timeout)
             }
             false => most,

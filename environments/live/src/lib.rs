@@ -153,7 +153,7 @@ impl LiveWorld {
     ) -> Result<LiveWorld> {
         let clock = Clock::start();
         let governor = pacing.map(|pacing| Governor::start(backend.clone(), clock.clone(), pacing));
-        let governor = governor.transpose()?.map(|it| Arc::new(Mutex::new(it)));
+        let governor = governor.transpose()?.map(|governor| Arc::new(Mutex::new(governor)));
         let mailbox = Arc::new(Mailbox::default());
         let start_log = Arc::<Mutex<StartLog>>::default();
         for process in &processes {
@@ -208,7 +208,7 @@ impl LiveWorld {
             delay_meter: SchedulingDelayMeter::start()?,
             endpoints,
             start_log,
-            pace: pacing.zip(governor.as_ref().map(|it| lock(it).dial())),
+            pace: pacing.zip(governor.as_ref().map(|governor| lock(governor).dial())),
             governor: governor.clone(),
             ticks: Vec::new(),
         };
@@ -361,7 +361,7 @@ impl World for LiveWorld {
 
     fn skip(&mut self, skip: Skip) -> Result<bool, String> {
         // The governor is locked during each action.
-        let Some(mut governor) = self.governor.as_ref().and_then(|it| it.try_lock().ok()) else {
+        let Some(mut governor) = self.governor.as_ref().and_then(|governor| governor.try_lock().ok()) else {
             return Ok(false);
         };
         governor

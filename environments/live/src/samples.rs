@@ -24,7 +24,7 @@ impl Samples {
         let line = write.job.filter(|_| write.ended > Nanos::ZERO)?;
         let words = line
             .split([' ', ':', '/'])
-            .filter(|it| !it.contains(|c: char| c.is_ascii_digit()));
+            .filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
         let shape = format!(
             "{:?} {:.100}",
             write.outcome,

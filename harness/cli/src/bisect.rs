@@ -60,7 +60,10 @@ fn format_bisection(bisection: &Bisection) -> String {
             text += &format!("{} was skipped: {first_line}\n", tested.version);
         }
     }
-    let has_good = bisection.versions.iter().any(|it| it.result == VersionResult::Good);
+    let has_good = bisection
+        .versions
+        .iter()
+        .any(|version| version.result == VersionResult::Good);
     text += &match &bisection.anomaly {
         Some(kind) if has_good => format!("anomaly: {kind}\n"),
         Some(kind) => format!("no tested version is free of the {kind}: list older or newer versions\n"),
@@ -80,20 +83,20 @@ fn format_bisection(bisection: &Bisection) -> String {
         [] => String::new(),
         versions => format!("; or one without a result: {}", versions.join(", ")),
     };
-    if let Some(it) = &bisection.introduced {
+    if let Some(change) = &bisection.introduced {
         text += &format!(
             "first bad version: {} (last good: {}){}\n",
-            it.bad,
-            it.good,
-            undecided(it)
+            change.bad,
+            change.good,
+            undecided(change)
         );
     }
-    if let Some(it) = &bisection.fixed {
+    if let Some(change) = &bisection.fixed {
         text += &format!(
             "first good version: {} (last bad: {}){}\n",
-            it.good,
-            it.bad,
-            undecided(it)
+            change.good,
+            change.bad,
+            undecided(change)
         );
     }
     if has_good {

@@ -80,7 +80,8 @@ pub fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
     let is_searching = Arc::new(AtomicBool::new(false));
     let (mut discoveries, shown) = discover(args, &draft, Arc::clone(&is_searching))?;
     let answered = shown.iter().find(|(_, reply)| matches!(reply, Ok(Some(_))));
-    let answered = answered.and_then(|(service, _)| discoveries.iter().position(|it| it.service == *service));
+    let answered =
+        answered.and_then(|(service, _)| discoveries.iter().position(|discovery| discovery.service == *service));
     let main = discoveries.remove(answered.unwrap_or_else(|| select(args, &discoveries)));
     let answers = Answers::new(&main, &draft, file);
     if let Err(error) = answers.save(&args.store, &draft) {
@@ -150,7 +151,7 @@ fn has_hints(args: &InitArgs) -> bool {
 fn output_file(args: &InitArgs, stored: Option<&Answers>) -> Result<PathBuf, Failure> {
     let name = args.output.display();
     let file = std::path::absolute(&args.output).unwrap_or_default();
-    let is_unedited = |it: &Answers| std::fs::read_to_string(&file).is_ok_and(|text| it.has_plan(&text));
+    let is_unedited = |answers: &Answers| std::fs::read_to_string(&file).is_ok_and(|text| answers.has_plan(&text));
     Err(Failure::usage_error(match stored {
         _ if file.exists() && !args.force && !stored.is_some_and(is_unedited) => {
             format!("{name} exists: name another file with --output, or replace it with --force")
@@ -258,10 +259,10 @@ fn report(args: &InitArgs, question: &Question, answer: &Answer, more: &str) -> 
     let verdict: String = answer
         .verdict
         .iter()
-        .map(|it| {
-            let seconds = it.seconds;
-            let validity = serde_json::json!(it.validity);
-            let summary = escape_lines(&it.summary);
+        .map(|verdict| {
+            let seconds = verdict.seconds;
+            let validity = serde_json::json!(verdict.validity);
+            let summary = escape_lines(&verdict.summary);
             let validity = validity.as_str().unwrap_or_default();
             format!("The verdict of this plan for the {seconds} s before the first fault is {validity}: {summary}\n")
         })
@@ -314,7 +315,7 @@ fn run_scorecard(args: &InitArgs) -> Result<ExitCode, Failure> {
         words.extend(["--store".into(), Path::new(".").join(&args.store).into()]);
     }
     words.push(Path::new(".").join(&args.output).into());
-    match parse_command_line(&words).map(|it| it.command) {
+    match parse_command_line(&words).map(|cli| cli.command) {
         Ok(Command::Test { test, flags }) => crate::search::test(*flags, test, words),
         _ => unreachable!("the command line is valid"),
     }
@@ -347,7 +348,7 @@ fn select(args: &InitArgs, discoveries: &[Discovery]) -> usize {
     while let Some(answer) = (proven.len() > 1)
         .then(|| ask(args, &question))
         .flatten()
-        .filter(|it| !it.is_empty())
+        .filter(|reply| !reply.is_empty())
     {
         if let Some(chosen) = proven.iter().find(|n| name(n) == answer) {
             return *chosen;

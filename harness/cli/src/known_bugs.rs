@@ -149,7 +149,7 @@ fn reproduce(
         true => print_json(&json!({ "entries": results, "interrupted": interrupted }))?,
         false => print(&text::format_reproductions(entries, &results))?,
     }
-    Ok(exit_code_of(results.iter().map(|it| it.result), interrupted))
+    Ok(exit_code_of(results.iter().map(|result| result.result), interrupted))
 }
 
 fn search(
@@ -164,7 +164,7 @@ fn search(
     let test = |harness: &Harness, entry: &Entry| harness.search_blind(entry, options, &install_missing);
     let (results, interrupted) = test_each(entries, trial, as_json, test, text::summarize_search)?;
     let all = Total::of(results.iter());
-    let set_aside = Total::of(results.iter().filter(|it| it.set_aside));
+    let set_aside = Total::of(results.iter().filter(|result| result.set_aside));
     match as_json {
         true => print_json(&json!({
             "entries": results, "total": all, "set_aside": set_aside, "interrupted": interrupted
@@ -196,7 +196,7 @@ struct Total {
 impl Total {
     fn of<'a>(searches: impl Iterator<Item = &'a BlindSearch> + Clone) -> Total {
         Total {
-            found: searches.clone().filter(|it| it.found.is_some()).count(),
+            found: searches.clone().filter(|search| search.found.is_some()).count(),
             entries: searches.count(),
         }
     }

@@ -116,7 +116,7 @@ fn format_outcome(outcome: &SweepOutcome, args: &SweepArgs) -> String {
     let shown: Vec<_> = outcome
         .points
         .iter()
-        .filter(|it| args.list || args.verbose || is_open(it))
+        .filter(|point| args.list || args.verbose || is_open(point))
         .collect();
     if args.list && !shown.is_empty() {
         let row = |point: &&SweepPoint| vec![point.description.clone(), format!("{:.3} s", point.seconds)];
@@ -176,7 +176,7 @@ fn conclusion(outcome: &SweepOutcome, only_lists: bool) -> String {
     let kinds = |severity, what: &str| match outcome
         .findings
         .iter()
-        .filter(|it| it.kind.severity == severity)
+        .filter(|finding| finding.kind.severity == severity)
         .count()
     {
         0 => format!("no {what}"),
@@ -195,8 +195,8 @@ fn conclusion(outcome: &SweepOutcome, only_lists: bool) -> String {
         let count = outcome.points.iter().filter(is_counted).count();
         text.extend((count > 0).then(|| format!("; {what}: {count}")));
     };
-    add_count("not tried", |it| it.status == PointStatus::Untried);
-    add_count("verdict unknown", |it| it.validity == Some(Validity::Unknown));
-    add_count("too few writes", |it| it.is_judged() && !it.had_writes);
+    add_count("not tried", |point| point.status == PointStatus::Untried);
+    add_count("verdict unknown", |point| point.validity == Some(Validity::Unknown));
+    add_count("too few writes", |point| point.is_judged() && !point.had_writes);
     text + end
 }

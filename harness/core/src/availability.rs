@@ -164,7 +164,8 @@ fn echoes(reigns: &[ReignInterval], is_hit: impl Fn(&ReignInterval, Position) ->
     reigns
         .iter()
         .map(|reign| {
-            let outlasts = |it: &ReignInterval| end(reign).is_some_and(|own| end(it).is_none_or(|other| own < other));
+            let outlasts =
+                |interval: &ReignInterval| end(reign).is_some_and(|own| end(interval).is_none_or(|other| own < other));
             let is_echo = current.is_some_and(|leader| {
                 let goes_on = || {
                     let is_proven = end(reign).is_some_and(|end| end < leader.definitely_led_until());
@@ -175,7 +176,7 @@ fn echoes(reigns: &[ReignInterval], is_hit: impl Fn(&ReignInterval, Position) ->
                     && (previous == Some(reign.host) || goes_on())
             });
             if !is_echo {
-                let replaced = current.replace(reign).map(|it| it.host);
+                let replaced = current.replace(reign).map(|previous| previous.host);
                 previous = replaced.filter(|host| *host != reign.host).or(previous);
             }
             is_echo

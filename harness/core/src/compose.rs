@@ -107,13 +107,13 @@ pub struct Shared {
 impl Compose {
     /// Returns a line for each running container that the run attaches to.
     pub fn attached_containers(&self) -> impl Iterator<Item = String> {
-        let describe = |it: &ComposeContainer| {
-            let role = if it.role == HostRole::Candidate {
+        let describe = |container: &ComposeContainer| {
+            let role = if container.role == HostRole::Candidate {
                 "candidate"
             } else {
                 "server"
             };
-            Some(format!("{role} {}: {}", it.host, it.container.as_ref()?))
+            Some(format!("{role} {}: {}", container.host, container.container.as_ref()?))
         };
         self.containers.iter().filter_map(describe)
     }

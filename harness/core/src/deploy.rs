@@ -319,7 +319,7 @@ impl Deploy {
     /// Returns `true` if lines or writes show the work of a leader.
     pub fn has_work(&self) -> bool {
         let signal = self.judged_signal().filter(|_| self.shape.is_none());
-        signal.is_some_and(|it| it.work.is_some() || it.work_patterns().next().is_some())
+        signal.is_some_and(|signal| signal.work.is_some() || signal.work_patterns().next().is_some())
     }
 
     /// Returns the key `grace`, or else the default grace period of a pod.
@@ -339,7 +339,11 @@ impl Deploy {
 
     /// Returns `true` if clients on the hosts choose and record their own operations.
     pub fn has_clients(&self) -> bool {
-        self.client.is_some() || self.workload.iter().any(|it| it.set.is_some() || it.get.is_some())
+        self.client.is_some()
+            || self
+                .workload
+                .iter()
+                .any(|workload| workload.set.is_some() || workload.get.is_some())
     }
 
     /// Returns `true` if the plan has no signal, so that a server leads while it acknowledges writes.

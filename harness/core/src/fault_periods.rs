@@ -142,7 +142,10 @@ impl FaultPeriods {
 
     /// Returns the first fault whose healing has not begun, or whose latest step is not confirmed.
     pub fn first_unhealed(&self) -> Option<u32> {
-        self.all.iter().find(|(_, it)| it.is_unhealed()).map(|(id, _)| *id)
+        self.all
+            .iter()
+            .find(|(_, period)| period.is_unhealed())
+            .map(|(id, _)| *id)
     }
 }
 
@@ -191,13 +194,13 @@ mod tests {
                 error: None,
             });
         }
-        let it = periods.of(1);
+        let first = periods.of(1);
         let show = |period: Option<Period>| match period {
             Some((from, Some(to))) => format!("{}..{}", from.0, to.0),
             Some((from, None)) => format!("{}..", from.0),
             None => "never".to_string(),
         };
-        let mut words = [it.possible(), it.verified(), it.certain(), it.untouched()]
+        let mut words = [first.possible(), first.verified(), first.certain(), first.untouched()]
             .map(show)
             .to_vec();
         words.extend(periods.active().get(&1).map(|_| "active".to_string()));

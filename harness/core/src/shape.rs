@@ -94,14 +94,17 @@ impl LeaderShape {
         let shows_leaders = |signal: &Observe| signal.is_sampled() || signal.elected.is_some() || signal.work.is_some();
         let has_signal = signal.is_none_or(shows_leaders);
         let jobs = Jobs {
-            has_lines: signal.is_some_and(|it| it.job.is_some()),
-            write: deploy.write_patterns().iter().position(|it| has_group(it, "job")),
-            has_ends: signal.is_some_and(|it| it.finished.is_some()),
+            has_lines: signal.is_some_and(|signal| signal.job.is_some()),
+            write: deploy
+                .write_patterns()
+                .iter()
+                .position(|pattern| has_group(pattern, "job")),
+            has_ends: signal.is_some_and(|signal| signal.finished.is_some()),
             has_rows: deploy.has_column(Column::Job),
             has_schedule: deploy.schedule.is_some(),
         };
         let turns = match () {
-            () if jobs.has_lines || signal.is_some_and(|it| it.work.is_some()) => TurnSource::Line,
+            () if jobs.has_lines || signal.is_some_and(|signal| signal.work.is_some()) => TurnSource::Line,
             () if !deploy.write_patterns().is_empty() => TurnSource::Write(jobs.write.unwrap_or(0)),
             () if deploy.load.is_some() => TurnSource::Load,
             () => TurnSource::Nothing,

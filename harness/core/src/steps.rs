@@ -144,7 +144,7 @@ impl StepEvent {
     /// Returns the key, table or path: the first word after the command that is no keyword.
     pub fn object(&self) -> &str {
         let is_keyword = |word: &&str| ["FROM", "INTO", "INSERT", "UPDATE", "DELETE"].contains(word);
-        self.words().skip(1).find(|it| !is_keyword(it)).unwrap_or_default()
+        self.words().skip(1).find(|word| !is_keyword(word)).unwrap_or_default()
     }
 
     /// Returns the command, or for a commit that of its last change.

@@ -342,7 +342,12 @@ mod tests {
                     value,
                 },
             ]
-            .map(|it| CandidateLine::Event(UnsolicitedEvent::Surveyed { observation: it.into() }).to_json())
+            .map(|observation| {
+                CandidateLine::Event(UnsolicitedEvent::Surveyed {
+                    observation: observation.into(),
+                })
+                .to_json()
+            })
         };
         let secrets = Secrets::new(["hunter2".to_string()]);
         let mask = |line: String| {

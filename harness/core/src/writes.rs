@@ -162,7 +162,7 @@ impl WriteEvent {
         // A stored history can lack the change. The first word of the kind is then the only hint.
         let words = "INSERT COPY POST MAIL LPUSH RPUSH XADD APPEND PUBLISH INCR INCRBY DECR DECRBY HINCRBY ZINCRBY";
         let verb = self.kind.split(' ').next().unwrap_or_default();
-        let is_listed = || words.split(' ').any(|it| it.eq_ignore_ascii_case(verb)) && !self.kind.ends_with(')');
+        let is_listed = || words.split(' ').any(|word| word.eq_ignore_ascii_case(verb)) && !self.kind.ends_with(')');
         self.change.map_or_else(is_listed, WriteChange::adds)
     }
 

@@ -43,7 +43,8 @@ fn read(file: &str) -> String {
 fn files() -> Vec<(String, String)> {
     let schema = splitbrain_core::schema::plan_schema();
     let types = schema["$defs"].as_object().unwrap().iter();
-    let tables = types.filter(|(name, it)| it["properties"].is_object() && !WITHOUT_TABLE.contains(&name.as_str()));
+    let tables = types
+        .filter(|(name, definition)| definition["properties"].is_object() && !WITHOUT_TABLE.contains(&name.as_str()));
     let mut missing: BTreeSet<_> = tables.map(|(name, _)| name.as_str()).chain(["plan"]).collect();
     let mut files = Vec::from(PAGES.map(|page| {
         let path = format!("docs/reference/{page}.md");

@@ -64,7 +64,8 @@ pub fn complete(mut plan: Plan) -> Result<Plan, Error> {
     plan.unmask(|name| std::env::var(name).ok())
         .map_err(Error::usage_error)?;
     // A stored plan is read from another folder.
-    let absolute = |file: String| std::path::absolute(expand_home(&file)).map_or(file, |it| it.display().to_string());
+    let absolute =
+        |file: String| std::path::absolute(expand_home(&file)).map_or(file, |path| path.display().to_string());
     plan.ssh.inventory = plan.ssh.inventory.take().map(absolute);
     project_folder::resolve(&mut plan)?;
     run_mounts::check(&plan).map_err(Error::usage_error)?;
@@ -99,7 +100,7 @@ fn normalize_deploy(deploy: &mut Deploy) {
     let host = deploy
         .effects
         .as_ref()
-        .and_then(|it| deploy.first_server(it.on.as_ref()?));
+        .and_then(|effects| deploy.first_server(effects.on.as_ref()?));
     if let Some((effects, host)) = deploy.effects.as_mut().zip(host) {
         effects.on = Some(host.to_string());
     }
@@ -162,7 +163,7 @@ pub fn replay_command(plan: &Plan, seed: u64, run: Option<&Path>) -> String {
             .unwrap_or_default();
         words.push(format!("--{flag}{value}"));
     }
-    let is_version = |key: &str| selected.as_ref().is_some_and(|it| it.option == key);
+    let is_version = |key: &str| selected.as_ref().is_some_and(|version| version.option == key);
     for (key, value) in plan.options.iter().filter(|(key, _)| !is_version(key)) {
         words.push(format!("-o {}", shell_quote(&format!("{key}={value}"))));
     }

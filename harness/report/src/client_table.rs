@@ -50,7 +50,7 @@ impl ClientTable {
     pub fn new(run: &Run, max_rows: usize) -> Option<ClientTable> {
         let (log, figures) = ClientFigures::of_run(run.header, run.events)?;
         let has_faults = figures.faults.len() > 1;
-        let matters = |it: &&FaultFigures| it.fault.is_some() || !has_faults || it.lost_writes > Some(0);
+        let matters = |figures: &&FaultFigures| figures.fault.is_some() || !has_faults || figures.lost_writes > Some(0);
         let mut faults: Vec<_> = figures
             .faults
             .iter()
@@ -61,22 +61,22 @@ impl ClientTable {
             .then(|| format!("These are the {max_rows} most costly of {} faults.", faults.len()))
             .into_iter()
             .collect();
-        faults.sort_by_key(|it| std::cmp::Reverse((it.lost_writes, it.write_outage.duration)));
+        faults.sort_by_key(|fault| std::cmp::Reverse((fault.lost_writes, fault.write_outage.duration)));
         faults.truncate(max_rows);
-        faults.sort_by_key(|it| it.from);
+        faults.sort_by_key(|fault| fault.from);
         let hidden = faults
             .iter()
-            .filter(|it| it.durable_write_outage.duration > it.write_outage.duration + Nanos::secs(1));
-        let lasting = faults.iter().find(|it| is_lasting(it.write_outage));
-        notes.extend(lasting.map(|it| {
-            let from = format_time(it.write_outage.from);
+            .filter(|fault| fault.durable_write_outage.duration > fault.write_outage.duration + Nanos::secs(1));
+        let lasting = faults.iter().find(|fault| is_lasting(fault.write_outage));
+        notes.extend(lasting.map(|fault| {
+            let from = format_time(fault.write_outage.from);
             format!("No write was acknowledged from {from} s until the end of the run.")
         }));
-        notes.extend(hidden.filter_map(|it| {
+        notes.extend(hidden.filter_map(|fault| {
             Some(format!(
                 "Around fault {}, no write survived for {}.",
-                it.fault?,
-                outage(it.durable_write_outage)
+                fault.fault?,
+                outage(fault.durable_write_outage)
             ))
         }));
         if !figures.equal_members.is_empty() {

@@ -96,7 +96,7 @@ pub fn run_summary(header: &Header, verdicts: &[Verdict]) -> String {
     if header.plan.fault_kinds().is_empty() {
         summary += " No fault was injected.";
     }
-    for verdict in verdicts.iter().filter(|it| it.validity == Validity::Valid) {
+    for verdict in verdicts.iter().filter(|verdict| verdict.validity == Validity::Valid) {
         if verdict.checker.parse::<WriteFault>().is_ok() {
             summary += &format!(" After the fault, {}.", show_hidden_chars(&verdict.summary));
         }

@@ -308,7 +308,7 @@ fn write_until_closed(shared: &(Mutex<Shared>, Condvar), disk: &mut Disk, path: 
         }
         if guard.synced == guard.recorded {
             guard.is_idle = true;
-            drop(shared.1.wait_while(guard, |it| it.is_idle && !it.closing));
+            drop(shared.1.wait_while(guard, |state| state.is_idle && !state.closing));
             began = Instant::now();
             due = began + FSYNC_INTERVAL;
         }

@@ -151,7 +151,10 @@ impl Product {
                     );
                     let scenario: Scenario = toml::from_str(&text).expect("a test parses each combination");
                     for case in scenario.cases(stage).unwrap_or_default() {
-                        let example = case.usual_script(stage, &mut rng).ok().and_then(|mut it| it.pop());
+                        let example = case
+                            .usual_script(stage, &mut rng)
+                            .ok()
+                            .and_then(|mut script| script.pop());
                         faults.extend(example.filter(&mut is_possible).map(|example| (case, example)));
                     }
                 }

@@ -122,7 +122,7 @@ impl Clients {
         }
         let mut started = ClientsStarted::default();
         started.data = settings.data.clone();
-        started.clients = workers.iter().map(|it| it.number).collect();
+        started.clients = workers.iter().map(|worker| worker.number).collect();
         (recorder.send)(UnsolicitedEvent::Clients(started));
         let is_stopping = Rc::new(Cell::new(false));
         let work = spawn_local(run_all(
@@ -181,11 +181,11 @@ impl Clients {
             let mut readers = self.readers.take();
             let recorder = self.recorder.clone();
             spawn_local(async move {
-                let reads = readers.iter_mut().filter(|it| it.is_read_here).map(|it| {
+                let reads = readers.iter_mut().filter(|reader| reader.is_read_here).map(|reader| {
                     final_read::report(
-                        &mut it.client,
-                        it.address,
-                        || it.probes.next().unwrap_or_default(),
+                        &mut reader.client,
+                        reader.address,
+                        || reader.probes.next().unwrap_or_default(),
                         &recorder,
                     )
                 });
@@ -209,10 +209,13 @@ impl Clients {
         }
         let mut readers = self.readers.take();
         let is_removed = Cell::new(false);
-        let removals = readers.iter_mut().filter(|it| it.is_read_here).map(async |it| {
-            let has_worked = final_read::write_somewhere(&mut it.client, || Request::Remove).await;
-            is_removed.set(is_removed.get() || has_worked);
-        });
+        let removals = readers
+            .iter_mut()
+            .filter(|reader| reader.is_read_here)
+            .map(async |reader| {
+                let has_worked = final_read::write_somewhere(&mut reader.client, || Request::Remove).await;
+                is_removed.set(is_removed.get() || has_worked);
+            });
         let _ = timeout(PATIENCE, join_all(removals)).await;
         self.readers.set(readers);
         match is_removed.get() {
@@ -228,7 +231,7 @@ async fn run_all(workers: Vec<Worker>, interval: Duration, recorder: Rc<Recorder
     }
     let tasks = workers
         .into_iter()
-        .map(|it| spawn_local(it.run(interval, recorder.clone(), is_stopping.clone())));
+        .map(|worker| spawn_local(worker.run(interval, recorder.clone(), is_stopping.clone())));
     let flush = async {
         loop {
             sleep(FLUSH_INTERVAL).await;

@@ -85,8 +85,11 @@ impl GrpcStream {
     /// Returns the next reply. The end of the stream is an error. This method is cancel-safe.
     pub async fn next<T: Message + Default>(&mut self) -> Result<T, Failure> {
         loop {
-            let length = self.received.get(1..HEADER).map(|mut it| it.get_u32() as usize);
-            if let Some(end) = length.map(|it| HEADER + it).filter(|end| *end <= self.received.len()) {
+            let length = self.received.get(1..HEADER).map(|mut bytes| bytes.get_u32() as usize);
+            if let Some(end) = length
+                .map(|length| HEADER + length)
+                .filter(|end| *end <= self.received.len())
+            {
                 return T::decode(&self.received.split_to(end)[HEADER..]).map_err(lost);
             }
             let data = self.replies.data().await;

@@ -131,14 +131,14 @@ impl Templates {
         let decode = |text: &str| match self.client.base64 {
             Some(true) => BASE64_STANDARD
                 .decode(text)
-                .map_or(number(text), |it| number(&String::from_utf8_lossy(&it))),
+                .map_or(number(text), |bytes| number(&String::from_utf8_lossy(&bytes))),
             _ => number(text),
         };
         match &self.values {
             Some(regex) => regex
                 .captures_iter(body)
-                .filter_map(|it| it.get(1))
-                .map(|it| decode(it.as_str()))
+                .filter_map(|captures| captures.get(1))
+                .map(|capture| decode(capture.as_str()))
                 .collect(),
             None => {
                 let fields = body.split(|c: char| c.is_whitespace() || ",\"[]".contains(c));
@@ -250,7 +250,7 @@ mod tests {
     #[tokio::test]
     async fn a_template_has_a_method_a_path_and_a_body() {
         let write = r#"POST /put/{run} {"key":"{base64:{run}/{value}}"}"#;
-        let request = templates(|it| it.write = Some(write.into()))
+        let request = templates(|client| client.write = Some(write.into()))
             .unwrap()
             .build(Request::Add(7), "/v3")
             .unwrap();
@@ -264,22 +264,22 @@ mod tests {
             ("PUT /{value}", "{run}"),
             ("/{run}/{value}", "METHOD"),
         ] {
-            let error = templates(|it| it.write = Some(write.into())).err().unwrap();
+            let error = templates(|client| client.write = Some(write.into())).err().unwrap();
             assert!(error.to_string().contains(remedy), "{error}");
         }
     }
 
     #[test]
     fn only_the_pattern_makes_a_failed_write_certain() {
-        let rules = templates(|it| {
-            it.rejected = Some("not leader".into());
-            it.acknowledged = Some("done".into());
+        let rules = templates(|client| {
+            client.rejected = Some("not leader".into());
+            client.acknowledged = Some("done".into());
         })
         .unwrap();
         let outcome = |status, body| {
             rules
                 .interpret(Request::Add(1), status, body)
-                .map_err(|it| matches!(it, Failure::NotDone(_)))
+                .map_err(|failure| matches!(failure, Failure::NotDone(_)))
         };
         assert_eq!(outcome(200, "done"), Ok(Vec::new()));
         assert_eq!(
@@ -297,9 +297,9 @@ mod tests {
         assert_eq!(plain.interpret(Request::ReadAll, 200, "[1, \"2\"]\n"), Ok(vec![1, 2]));
         assert!(plain.interpret(Request::ReadAll, 200, r#"{"count":2}"#).is_err());
         assert!(plain.interpret(Request::Get, 404, "").is_err());
-        let coded = templates(|it| {
-            it.values = Some(r#""v":"(.*?)""#.into());
-            it.base64 = Some(true);
+        let coded = templates(|client| {
+            client.values = Some(r#""v":"(.*?)""#.into());
+            client.base64 = Some(true);
         })
         .unwrap();
         assert_eq!(

@@ -100,7 +100,7 @@ mod tests {
             );
             let refusal = started
                 .err()
-                .map(|it| it.to_string().contains("certificate is not valid"));
+                .map(|error| error.to_string().contains("certificate is not valid"));
             assert_eq!(refusal, (!is_accepted).then_some(true), "{text}");
         }
     }

@@ -86,9 +86,9 @@ impl Attention {
         let free = self.hosts.iter().filter(|(name, _)| view.can_invoke(**name, lane));
         match free.map(|(name, host)| (self.due(*name, host, view), *name)).min() {
             Some((due, host)) if due <= now => {
-                self.update(host, |it| {
-                    it.asked = now;
-                    it.is_outdated = false;
+                self.update(host, |host| {
+                    host.asked = now;
+                    host.is_outdated = false;
                 });
                 NextCommand::Execute(Command::Invoke { host, lane, op })
             }
@@ -123,7 +123,11 @@ impl Attention {
 
     /// Returns the leaders of `key` that still answer.
     fn active_holders(&self, key: &str) -> impl Iterator<Item = Name> {
-        let answers = |name: &Name| self.hosts.get(name).is_some_and(|it| it.outcome != Some(Kind::Info));
+        let answers = |name: &Name| {
+            self.hosts
+                .get(name)
+                .is_some_and(|host| host.outcome != Some(Kind::Info))
+        };
         self.holders.of(key).map(|(name, _)| name).filter(answers)
     }
 
@@ -159,7 +163,7 @@ impl Attention {
     fn suspect(&mut self, hosts: impl IntoIterator<Item = Name>, time: Nanos) {
         let until = time + self.heartbeat;
         for host in hosts {
-            self.update(host, |it| it.suspected_until = until);
+            self.update(host, |host| host.suspected_until = until);
         }
     }
 
@@ -188,14 +192,14 @@ impl Attention {
         match *body {
             // Each change is followed by a request, so the rivals are known before the second one is due.
             Body::Observe { host, .. } if event.kind != Kind::Invoke => {
-                self.update(host, |it| it.outcome = Some(event.kind));
+                self.update(host, |host| host.outcome = Some(event.kind));
                 self.find_rivals();
             }
             Body::Worked { host, .. } => self.note_work(key, host, time),
             // In a pool of workers, a reign is only a time with jobs.
             Body::Elected { host, .. } | Body::Deposed { host, .. } if !self.holders.shape().has_leaders() => {
                 self.disturbed = None;
-                self.update(host, |it| it.is_outdated = true);
+                self.update(host, |host| host.is_outdated = true);
             }
             Body::Elected { epoch, .. } => {
                 // The election for one key says nothing about the others.

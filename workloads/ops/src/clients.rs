@@ -89,7 +89,10 @@ impl Clients {
     pub(crate) fn notify(&mut self, event: &Event) {
         let known = self.log.operations.len();
         self.log.apply_event(event);
-        for write in self.log.operations[known..].iter().filter(|it| it.kind.is_write()) {
+        for write in self.log.operations[known..]
+            .iter()
+            .filter(|operation| operation.kind.is_write())
+        {
             self.reported = self.reported.max(write.end);
             let activity = self.servers.entry(self.log.source(write).server).or_default();
             match write.outcome {
@@ -114,12 +117,16 @@ impl Clients {
 
     /// Returns `true` if all members accept writes again, or if a server that the clients cannot identify does.
     pub(crate) fn is_served_without_leader(&self, since: Nanos) -> bool {
-        let serves = |server: Option<Name>| self.servers.get(&server).is_some_and(|it| it.acknowledged > since);
+        let serves = |server: Option<Name>| {
+            self.servers
+                .get(&server)
+                .is_some_and(|activity| activity.acknowledged > since)
+        };
         let members = self.log.equal_members();
         let is_anonymous = self
             .servers
             .iter()
-            .all(|(server, it)| server.is_none() || it.acknowledged == Nanos::ZERO);
+            .all(|(server, activity)| server.is_none() || activity.acknowledged == Nanos::ZERO);
         self.leads_by_writes
             && ((is_anonymous && serves(None)) || (!members.is_empty() && members.into_iter().map(Some).all(serves)))
     }

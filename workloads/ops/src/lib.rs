@@ -88,8 +88,8 @@ impl Workload {
             plan::Workload::Lock => Box::new(lock::Lock::new(plan, operations)),
             plan::Workload::Register => Box::new(register::Register::new(plan)),
         };
-        let signal = plan.deploy.judged_signal().filter(|it| it.work.is_some());
-        let work_pause = signal.and_then(|it| it.idle).unwrap_or_default();
+        let signal = plan.deploy.judged_signal().filter(|signal| signal.work.is_some());
+        let work_pause = signal.and_then(|signal| signal.idle).unwrap_or_default();
         let mut schedule = PollSchedule::new(seed, hosts);
         // Each observation waits a second for a line.
         schedule.repetitions = work_pause.0 / Nanos::secs(1).0;
@@ -118,7 +118,8 @@ impl Workload {
 
     /// Asks the hosts often all the time if the check of one of `promises` needs unbroken answers of a single leader.
     pub fn with_promises(mut self, promises: &[Promise]) -> Workload {
-        let needs_answers = |it: &Promise| it.from_lost_contact || it.guarantee == Guarantee::IsolatedWrites;
+        let needs_answers =
+            |promise: &Promise| promise.from_lost_contact || promise.guarantee == Guarantee::IsolatedWrites;
         self.attention.take_if(|_| promises.iter().any(needs_answers));
         self
     }

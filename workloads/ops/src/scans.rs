@@ -51,7 +51,8 @@ impl Scans {
         let databases = hosts.iter().filter(|host| has_rows && host.accepts_operations);
         let effects = plan.deploy.effects.as_ref().and_then(|effects| effects.host(hosts));
         let promise = plan.deploy.promises.get(&Guarantee::ExactlyOnce);
-        let has_excuses = plan.shape().has_job_rows() && promise.is_some_and(|it| matches!(it.0, Holds::Unless(_)));
+        let has_excuses =
+            plan.shape().has_job_rows() && promise.is_some_and(|promise| matches!(promise.0, Holds::Unless(_)));
         let is_confirmation = plan.shape().has_job_rows() && plan.speed_after.is_some();
         let quarter = Nanos(plan.deploy.failure_timeout.unwrap_or_default().0 / 4);
         (has_rows || effects.is_some()).then(|| Scans {

@@ -360,10 +360,10 @@ fn requests_after(bodies: Vec<Body>, paused: Option<Name>) -> Vec<usize> {
             workload.notify(&event(now, kind, Body::Observe { host, answer: None }, None));
         },
     );
-    requests.retain(|it| it.0 >= Nanos::secs(10));
+    requests.retain(|request| request.0 >= Nanos::secs(10));
     hosts()
         .iter()
-        .map(|host| requests.iter().filter(|it| it.1 == host.name).count())
+        .map(|host| requests.iter().filter(|request| request.1 == host.name).count())
         .collect()
 }
 
@@ -386,7 +386,7 @@ fn an_old_leader_is_asked_often_also_after_the_end_of_its_successor() {
     let token = None;
     let reign = Reign(1);
     let why = String::new();
-    let elections = hosts().into_iter().map(|it| it.name).zip([Epoch(1), Epoch(2)]);
+    let elections = hosts().into_iter().map(|host| host.name).zip([Epoch(1), Epoch(2)]);
     let mut bodies: Vec<_> = elections
         .map(|(host, epoch)| Body::Elected {
             host,

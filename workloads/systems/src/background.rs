@@ -55,7 +55,7 @@ impl Settings {
         let writers = plan.options.get(WRITERS_OPTION.0).map_or(Ok(0), |text| {
             text.parse()
                 .ok()
-                .filter(|it| *it <= MAX_WRITERS)
+                .filter(|count| *count <= MAX_WRITERS)
                 .ok_or_else(|| format!("invalid option writers = '{text}': expected a number from 0 to {MAX_WRITERS}"))
         })?;
         let compaction = period(COMPACTION_OPTION)?.or((writers > 0).then_some(COMPACTION_WITH_WRITERS));
@@ -71,8 +71,8 @@ impl Settings {
 
 /// Returns the variables that pass the settings to an observer.
 pub(crate) fn variables(plan: &Plan) -> Vec<(String, String)> {
-    let settings = Settings::of(plan).ok().filter(|it| it.is_enabled);
-    let json = settings.and_then(|it| serde_json::to_string(&it).ok());
+    let settings = Settings::of(plan).ok().filter(|settings| settings.is_enabled);
+    let json = settings.and_then(|settings| serde_json::to_string(&settings).ok());
     json.map(|json| (VARIABLE.to_string(), json)).into_iter().collect()
 }
 
@@ -143,7 +143,12 @@ mod tests {
         let with = |name: &str, value: &str| {
             let mut plan = Plan::new("etcd", splitbrain_core::Environment::Local);
             plan.options.insert(name.into(), value.into());
-            Settings::of(&plan).map(|it| (it.is_enabled, it.compaction.map(|time| time.0 / 1_000_000_000)))
+            Settings::of(&plan).map(|settings| {
+                (
+                    settings.is_enabled,
+                    settings.compaction.map(|time| time.0 / 1_000_000_000),
+                )
+            })
         };
         assert_eq!(with("writers", "0"), Ok((false, None)));
         assert_eq!(with("writers", "9"), Ok((true, Some(60))));

@@ -25,7 +25,8 @@ fn fetch_name(program: &RequiredProgram) -> Option<String> {
     let catalog = Catalog::embedded();
     let installer = Installer::new(&|_| ());
     let mut entries = catalog.programs().iter();
-    let entry = entries.find(|it| installer.path(it) == Path::new(&program.fetched_path(&it.name, &it.version)))?;
+    let entry =
+        entries.find(|entry| installer.path(entry) == Path::new(&program.fetched_path(&entry.name, &entry.version)))?;
     Some(entry.name.clone())
 }
 
@@ -93,11 +94,11 @@ pub fn selected<'a>(plan: &'a Plan, system: &Manifest) -> Option<SelectedVersion
 pub fn check_installed(plan: &Plan, system: &Manifest) -> Result<(), String> {
     let is_on_this_machine = matches!(plan.environment, Environment::Local | Environment::Docker);
     match selected(plan, system).filter(|_| is_on_this_machine) {
-        Some(it) if !Path::new(plan.options[it.option].trim_end_matches('*')).exists() => Err(format!(
+        Some(version) if !Path::new(plan.options[version.option].trim_end_matches('*')).exists() => Err(format!(
             "{} {} is not installed: run {}, or add --fetch",
-            it.program,
-            it.version,
-            install_command_line(it.program, it.version)
+            version.program,
+            version.version,
+            install_command_line(version.program, version.version)
         )),
         _ => Ok(()),
     }

@@ -7,7 +7,7 @@ use mail_parser::MessageParser;
 pub fn mail_line(kind: &str, recipients: &[String], message: &[u8]) -> String {
     let mut line = Line::of(format!("{kind} to {} ", recipients.join(",")));
     let parsed = MessageParser::default().parse(message);
-    let parts = parsed.as_ref().map(|it| (it.subject(), it.body_text(0)));
+    let parts = parsed.as_ref().map(|mail| (mail.subject(), mail.body_text(0)));
     match parts {
         None | Some((None, None)) => line.push(message.trim_ascii()),
         Some((subject, text)) => {

@@ -30,11 +30,11 @@ impl Request {
             }
             Protocol::Smtp => return None,
         };
-        let kind = self.kind.split(' ').map(|it| {
-            if it.starts_with(['(', '?']) {
-                it.into()
+        let kind = self.kind.split(' ').map(|word| {
+            if word.starts_with(['(', '?']) {
+                word.into()
             } else {
-                without_values(it)
+                without_values(word)
             }
         });
         Some(
@@ -48,10 +48,10 @@ impl Request {
 /// Names the fields that a change sets and tests. A lock often takes and renews with the same fields, but other tests.
 pub(crate) fn fields(set: impl Iterator<Item = String>, tested: impl Iterator<Item = String>) -> String {
     let names = |all: &mut dyn Iterator<Item = String>| {
-        let names = all.filter(|it| !it.starts_with(|letter: char| letter.is_ascii_digit()));
+        let names = all.filter(|name| !name.starts_with(|letter: char| letter.is_ascii_digit()));
         names
             .take(MAX_FIELDS)
-            .map(|it| without_values(&it))
+            .map(|name| without_values(&name))
             .into_iter()
             .collect::<Vec<_>>()
     };
@@ -83,7 +83,7 @@ pub(crate) fn without_values(key: &str) -> String {
         gap.extend(
             piece[word.len()..]
                 .chars()
-                .map(|it| if "_-.:/{}".contains(it) { it } else { '_' }),
+                .map(|character| if "_-.:/{}".contains(character) { character } else { '_' }),
         );
         if name.len() + gap.len() > MAX_OBJECT {
             break;

@@ -179,7 +179,7 @@ impl JobLog {
             let to = gap.from + gap.duration;
             let fault = faults
                 .fault_of_gap(gap.from, to, lead)
-                .or(injected.clone().next().filter(|it| it.from < to));
+                .or(injected.clone().next().filter(|fault| fault.from < to));
             let known = longest.entry(fault.and_then(|fault| fault.id)).or_insert(*gap);
             *known = std::cmp::max_by_key(*known, *gap, |gap| gap.duration);
         }

@@ -40,7 +40,7 @@ pub fn missing_rows<'a>(keys: impl Iterator<Item = &'a str>) -> Option<u64> {
     let step = step(&keys).filter(|_| keys.len() > MIN_KEYS)?;
     Some(
         keys.windows(2)
-            .map(|it| ((it[1] - it[0]) / step).saturating_sub(1))
+            .map(|pair| ((pair[1] - pair[0]) / step).saturating_sub(1))
             .sum(),
     )
 }

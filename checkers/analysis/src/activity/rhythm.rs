@@ -59,7 +59,10 @@ impl Rhythm {
         let class = self.class(gap);
         class.gaps = class.gaps + 1;
         class.time = class.time + gap;
-        self.ended_faults += faults[self.ended_faults..].iter().take_while(|it| it.to < last).count();
+        self.ended_faults += faults[self.ended_faults..]
+            .iter()
+            .take_while(|fault| fault.to < last)
+            .count();
         // The gap in which the first fault begins is normal only if a burst had ended before.
         if fault_free == gap || fault_free > MIN_SILENCE.max(self.first_longest * 2) {
             self.class(gap).fault_free_time += fault_free;

@@ -173,7 +173,7 @@ impl TurnLog {
                     ..mark(&begin.text, begin.during)
                 };
                 let own = &mut self.begins.entry((key, host)).or_default()[usize::from(new.is_line)];
-                return own.insert(own.partition_point(|it| it.earliest <= new.earliest), new);
+                return own.insert(own.partition_point(|earlier| earlier.earliest <= new.earliest), new);
             }
             Body::Unread(_, traffic) if traffic.lost => {
                 self.incomplete.insert(host);
@@ -278,7 +278,7 @@ impl TurnLog {
     /// Returns the turns of each key in the order of their ends, and whether the run could show a begin of them.
     pub fn turns(&self, caught: &CaughtSteps, grants: &GrantLog) -> impl Iterator<Item = (&str, Vec<Turn>, bool)> {
         let mut held = BTreeMap::<Name, Vec<&Grant>>::new();
-        for (holder, grant) in grants.grants().iter().filter_map(|it| Some((it.holder?, it))) {
+        for (holder, grant) in grants.grants().iter().filter_map(|grant| Some((grant.holder?, grant))) {
             held.entry(holder).or_default().push(grant);
         }
         self.ends.iter().map(move |(key, ends)| {
@@ -329,7 +329,7 @@ impl TurnLog {
 /// Returns the grants that the host of `turn` can have got before its end, the latest one first.
 fn grants_before<'a>(turn: &Turn, held: &BTreeMap<Name, Vec<&'a Grant>>) -> impl Iterator<Item = &'a Grant> {
     let own = held.get(&turn.host).map_or(&[][..], Vec::as_slice);
-    let count = own.partition_point(|it| it.from().time - it.events[0].1.age <= turn.end.latest + WITNESS_LAG);
+    let count = own.partition_point(|grant| grant.from().time - grant.events[0].1.age <= turn.end.latest + WITNESS_LAG);
     own[..count].iter().rev().copied()
 }
 
@@ -368,7 +368,7 @@ fn release_of(turn: &Turn, caught: &CaughtSteps) -> Option<Nanos> {
     let holds = caught
         .0
         .values()
-        .filter(|it| it.fault.disturbance == Disturbance::LateRequest);
+        .filter(|catch| catch.fault.disturbance == Disturbance::LateRequest);
     let releases = holds.filter_map(|catch| {
         let (host, _, step) = catch.caught.as_ref()?;
         let released = catch.released?.time;

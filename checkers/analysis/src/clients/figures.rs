@@ -113,8 +113,11 @@ impl ClientFigures {
     pub fn new(header: &Header, log: &ClientLog, faults: &FaultLog) -> ClientFigures {
         let stale = header.plan.clients_use_register().then(|| log.stale_reads());
         let of_host = |host| {
-            let own = log.operations.iter().filter(|it| log.source(it).host == host);
-            let count = |outcome| own.clone().filter(|it| it.outcome == outcome).count();
+            let own = log
+                .operations
+                .iter()
+                .filter(|operation| log.source(operation).host == host);
+            let count = |outcome| own.clone().filter(|operation| operation.outcome == outcome).count();
             HostFigures {
                 host,
                 ok: count(Kind::Ok),
@@ -177,15 +180,15 @@ impl ClientLog {
 
     /// Returns the gaps between the operations that `counts`, from the start of the faults phase to the final phase.
     fn gaps(&self, counts: impl Fn(&Operation) -> bool) -> Vec<Gap> {
-        let last_report = self.operations.iter().map(|it| it.end).max();
+        let last_report = self.operations.iter().map(|operation| operation.end).max();
         let (Some(start), Some(stop)) = (self.judged_from, self.stopped_at.or(last_report)) else {
             return Vec::new();
         };
         let ends = self
             .operations
             .iter()
-            .filter(|it| it.outcome == Kind::Ok && counts(it))
-            .map(|it| it.end);
+            .filter(|operation| operation.outcome == Kind::Ok && counts(operation))
+            .map(|operation| operation.end);
         let mut times: Vec<_> = ends.filter(|end| *end > start).chain([start]).collect();
         times.sort_unstable();
         let gap = |from: Nanos, to: Nanos, ended| Gap {
@@ -206,10 +209,10 @@ impl ClientLog {
         let lost_writes = losses.iter().flatten().flat_map(|(_, writes)| writes);
         let lost: BTreeSet<u64> = lost_writes.clone().map(|write| write.value).collect();
         let lost_kind = lost_writes.map(|write| write.kind).next();
-        let writes = self.gaps(|it| it.kind.is_write());
+        let writes = self.gaps(|operation| operation.kind.is_write());
         let durable = self.gaps(|write| Some(write.kind) == lost_kind && !lost.contains(&write.value));
-        let has_reads = self.operations.iter().any(|it| !it.kind.is_write());
-        let reads = has_reads.then(|| self.gaps(|it| !it.kind.is_write()));
+        let has_reads = self.operations.iter().any(|operation| !operation.kind.is_write());
+        let reads = has_reads.then(|| self.gaps(|operation| !operation.kind.is_write()));
         let faults: Vec<_> = fault_log.faults().iter().filter(|fault| fault.id.is_some()).collect();
         // At a low rate, a fault can begin long after the last success.
         let lead = LOSS_LEAD + Nanos((2e9 / header.plan.rate) as u64);
@@ -254,9 +257,12 @@ impl ClientLog {
     /// Returns the part of `gap` in which a client tried to write. Each attempt also covers the `pause` after it, and
     /// counts for at most `longest`, because the host of the client may have been paused.
     pub fn attempted_time(&self, gap: Gap, pause: Nanos, longest: Nanos) -> Nanos {
-        let period = |it: &Operation| {
-            let begin = it.end - it.latency.min(longest);
-            (begin.max(gap.from), (it.end + pause).min(gap.from + gap.duration))
+        let period = |operation: &Operation| {
+            let begin = operation.end - operation.latency.min(longest);
+            (
+                begin.max(gap.from),
+                (operation.end + pause).min(gap.from + gap.duration),
+            )
         };
         covered_time(self.attempts().map(period).filter(|(from, to)| from < to).collect())
     }

@@ -144,7 +144,9 @@ impl ClientLog {
                     .saturating_mul(VALUES_PER_CLIENT)
                     .saturating_add(writer.writes.len() as u64 + 1);
                 let operation = Operation::parse(text, source, bounds);
-                let Some(operation) = operation.filter(|it| !it.kind.is_write() || it.value == next) else {
+                let Some(operation) =
+                    operation.filter(|operation| !operation.kind.is_write() || operation.value == next)
+                else {
                     self.defect = Some(format!(
                         "the event #{} has an invalid or missing operation",
                         event.index
@@ -258,7 +260,7 @@ impl ClientLog {
         self.failed_reads().next().is_none()
             && self
                 .contents()
-                .all(|read| Some(&read.ranges) == first.map(|it| &it.ranges))
+                .all(|read| Some(&read.ranges) == first.map(|content| &content.ranges))
     }
 
     /// Returns `true` if `read` has not changed for so long that missing values will not arrive. If another server may

@@ -178,7 +178,7 @@ impl KeyedHistory {
         }
         if let Some(key) = event
             .write()
-            .and_then(|(_, it)| it.key.as_ref().filter(|_| it.is_work()))
+            .and_then(|(_, write)| write.key.as_ref().filter(|_| write.is_work()))
         {
             if self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key)) {
                 let position = self.own.len();

@@ -78,7 +78,10 @@ pub(super) struct Candidate<'a> {
 }
 
 fn any_event(grants: &[&Grant], test: impl Fn(&LockEvent) -> bool) -> bool {
-    grants.iter().flat_map(|it| &it.events).any(|(_, event)| test(event))
+    grants
+        .iter()
+        .flat_map(|grant| &grant.events)
+        .any(|(_, event)| test(event))
 }
 
 fn is_renewed(grant: &Grant) -> bool {
@@ -92,24 +95,24 @@ fn is_renewed(grant: &Grant) -> bool {
 impl<'a> Candidate<'a> {
     /// `grants` are those of one lock. Returns `None` if another replica holds it.
     pub fn of(grants: &[&'a Grant], reign: &Reign) -> Option<Candidate<'a>> {
-        let mut open: Vec<_> = grants.iter().copied().filter(|it| it.closed.is_none()).collect();
+        let mut open: Vec<_> = grants.iter().copied().filter(|grant| grant.closed.is_none()).collect();
         let is_free = open.is_empty();
         let intermittent = reign.intermittent(grants);
         open.extend(intermittent.filter(|_| is_free));
-        let is_own = open.iter().any(|it| it.holder == Some(reign.host));
-        open.retain(|it| it.holder == is_own.then_some(reign.host));
+        let is_own = open.iter().any(|grant| grant.holder == Some(reign.host));
+        open.retain(|grant| grant.holder == is_own.then_some(reign.host));
         let witness = |grant: &Grant| &reign.run.grants.witnesses()[&grant.server];
         open.dedup_by(|next, before| witness(next).is_replicated && witness(before).is_replicated);
         let name = open.first()?.key();
         let report = &witness(open[0]).last;
         let is_sql = matches!(report.server, LockServer::Postgres | LockServer::MySql);
-        let has_session = any_event(&open, |it| it.session);
+        let has_session = any_event(&open, |event| event.session);
         let earlier = reign.earlier_holders(grants, open[0]);
         let plain_name = match name.split_once('/') {
             Some((database, rest)) if report.server == LockServer::Redis && database.parse::<u32>().is_ok() => rest,
             _ => name,
         };
-        let is_renewed = grants.iter().any(|it| is_renewed(it));
+        let is_renewed = grants.iter().any(|grant| is_renewed(grant));
         let is_monitored = report.server == LockServer::Redis && report.note.is_empty();
         let mut lock = Candidate {
             name,
@@ -118,16 +121,16 @@ impl<'a> Candidate<'a> {
             doubt: None,
             is_own,
             has_addresses: is_monitored || (is_sql && has_session),
-            is_named: any_event(grants, |it| it.named),
+            is_named: any_event(grants, |event| event.named),
             is_renewed,
             is_kept: has_session || is_renewed,
             // The clients of a lease table know when a row has expired.
-            is_permanent: !has_session && !is_sql && !any_event(&open, |it| it.ttl.is_some()),
-            has_moved: earlier.iter().any(|it| it.host != reign.host),
+            is_permanent: !has_session && !is_sql && !any_event(&open, |event| event.ttl.is_some()),
+            has_moved: earlier.iter().any(|election| election.host != reign.host),
             has_key: names::mentions(plain_name, reign.key),
             demand: reign.demand(grants, &open),
             sees_requests: is_monitored && is_own,
-            is_rewritten: any_event(grants, |it| it.rewritten),
+            is_rewritten: any_event(grants, |event| event.rewritten),
             open,
         };
         lock.doubt = match intermittent {
@@ -149,8 +152,10 @@ impl<'a> Candidate<'a> {
         // After a loss of contact, a witness finds the same grant again.
         let mut unended = grants
             .iter()
-            .filter(|it| it.closed.is_none() || (it.end().is_none() && self.open[0].is_found()));
-        let follows = newest.is_some_and(|it| it.host == reign.host && unended.any(|grant| reign.explains(grant, it)));
+            .filter(|grant| grant.closed.is_none() || (grant.end().is_none() && self.open[0].is_found()));
+        let follows = newest.is_some_and(|election| {
+            election.host == reign.host && unended.any(|grant| reign.explains(grant, election))
+        });
         self.is_own || (is_alone && follows && (self.has_moved || run.servers != Servers::Attached))
     }
 
@@ -165,13 +170,15 @@ impl<'a> Candidate<'a> {
         let start = began(self.open[0]);
         let is_late = |grant: &&Grant| reign.is_late(grant);
         // After a fault, a leader can take its lock again without a new election.
-        let is_retaken =
-            reign.follows_fault(self.open[0]) && grants.iter().any(|it| !is_late(it) && reign.start <= it.until());
+        let is_retaken = reign.follows_fault(self.open[0])
+            && grants
+                .iter()
+                .any(|grant| !is_late(grant) && reign.start <= grant.until());
         let jobs = &run.jobs[run.jobs.partition_point(|(time, _)| *time + NEAR < start)..];
         let mut jobs = jobs.iter().take_while(|(time, _)| *time <= start + REACTION);
-        let is_sibling = |it: &&Grant| {
-            let is_of_standby = it.closed.is_none() && it.holder.is_some_and(|holder| holder != reign.host);
-            is_of_standby && names::differ_in_id(it.key(), self.name)
+        let is_sibling = |grant: &&Grant| {
+            let is_of_standby = grant.closed.is_none() && grant.holder.is_some_and(|holder| holder != reign.host);
+            is_of_standby && names::differ_in_id(grant.key(), self.name)
         };
         if self.open.iter().all(is_late) && !is_retaken {
             Some(Doubt::Late)
@@ -235,7 +242,7 @@ impl<'a> Candidate<'a> {
 
     /// This includes a key whose expiry is in its value.
     fn may_be_lease(&self) -> bool {
-        self.is_kept && any_event(&self.open, |it| !it.permanent)
+        self.is_kept && any_event(&self.open, |event| !event.permanent)
     }
 
     /// Returns `true` if a message may propose this lock for the plan.
@@ -299,7 +306,7 @@ impl Reign<'_> {
             demands.map(|(_, demand)| *demand).max()
         };
         let earlier = grants.iter().filter_map(|grant| {
-            let election = self.elections.iter().find(|it| self.explains(grant, it))?;
+            let election = self.elections.iter().find(|election| self.explains(grant, election))?;
             of_standbys(grant, election.host)
         });
         open.iter()
@@ -322,9 +329,9 @@ impl Reign<'_> {
         let mut own = grants
             .iter()
             .copied()
-            .filter(|it| it.holder.is_none_or(|holder| holder == self.host));
-        let first = own.find(|it| began(it) <= self.start && self.start <= it.until() + NEAR)?;
-        own.rfind(|it| it.server == first.server && self.is_late(it) && !self.follows_fault(it))
+            .filter(|grant| grant.holder.is_none_or(|holder| holder == self.host));
+        let first = own.find(|grant| began(grant) <= self.start && self.start <= grant.until() + NEAR)?;
+        own.rfind(|grant| grant.server == first.server && self.is_late(grant) && !self.follows_fault(grant))
     }
 
     fn is_late(&self, grant: &Grant) -> bool {
@@ -341,8 +348,12 @@ impl Reign<'_> {
     /// Returns the earlier elections that came with a grant before `current`.
     fn earlier_holders(&self, grants: &[&Grant], current: &Grant) -> Vec<&Election> {
         let has_ended = |grant: &Grant| grant.end().is_some() && grant.from() < current.from();
-        let had_grant = |election: &&Election| grants.iter().any(|it| has_ended(it) && self.explains(it, election));
-        let earlier = self.elections.iter().filter(|it| it.time < self.start);
+        let had_grant = |election: &&Election| {
+            grants
+                .iter()
+                .any(|grant| has_ended(grant) && self.explains(grant, election))
+        };
+        let earlier = self.elections.iter().filter(|election| election.time < self.start);
         earlier.filter(had_grant).collect()
     }
 }

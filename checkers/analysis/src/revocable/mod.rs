@@ -105,7 +105,7 @@ impl LockEvidence {
             self.elections
                 .values_mut()
                 .flatten()
-                .for_each(|it| it.is_over |= it.host == *host);
+                .for_each(|election| election.is_over |= election.host == *host);
         }
     }
 
@@ -114,7 +114,7 @@ impl LockEvidence {
             return;
         };
         let elections = self.elections.entry(key.to_string()).or_default();
-        if let Some(last) = elections.iter_mut().rfind(|it| it.host == host) {
+        if let Some(last) = elections.iter_mut().rfind(|election| election.host == host) {
             last.is_over = true;
         }
         if matches!(body, Body::Elected { .. }) {
@@ -129,7 +129,7 @@ impl LockEvidence {
             .grants
             .witnesses()
             .values()
-            .filter_map(|it| it.contacts.first()?.first());
+            .filter_map(|witness| witness.contacts.first()?.first());
         contacts.fold(start, |latest, at| latest.max(at.time)) + self.failure_timeout + SETTLING
     }
 
@@ -139,7 +139,10 @@ impl LockEvidence {
     /// The error names the candidates and a remedy.
     pub fn identify(&self, host: Name, key: Option<&str>, now: Nanos) -> Result<Revocable, String> {
         let witnesses = self.grants.witnesses();
-        if witnesses.values().all(|it| it.contacts.len() == it.losses.len()) {
+        if witnesses
+            .values()
+            .all(|witness| witness.contacts.len() == witness.losses.len())
+        {
             return Err("no witness has contact with a lock server: see `splitbrain man witness`".into());
         }
         let mut locks = BTreeMap::<_, Vec<&Grant>>::new();
@@ -156,7 +159,9 @@ impl LockEvidence {
             .iter()
             .filter(|(own, _)| key.is_none_or(|key| key == *own));
         let mut choices = keys.filter_map(|(key, elections)| {
-            let election = elections.iter().rfind(|it| it.host == host && !it.is_over)?;
+            let election = elections
+                .iter()
+                .rfind(|election| election.host == host && !election.is_over)?;
             let reign = Reign {
                 run: self,
                 locks: &locks,
@@ -194,13 +199,13 @@ impl Reign<'_> {
             .iter()
             .filter_map(|grants| Candidate::of(grants, self))
             .collect();
-        all.sort_by_key(|it| it.doubt);
+        all.sort_by_key(|candidate| candidate.doubt);
         let beats_all = |one: &&Candidate| {
             all.iter()
                 .all(|other| std::ptr::eq(*one, other) || one.beats(other, self))
         };
         let remedy = remedy(&all);
-        let mut proven = all.iter().filter(|it| it.doubt.is_none());
+        let mut proven = all.iter().filter(|candidate| candidate.doubt.is_none());
         match (proven.find(beats_all), all.first()) {
             (Some(lock), _) => lock.revocable(),
             (None, None) => Err(format!("the witness sees no lock of {host}: {remedy}, or set query")),
@@ -220,9 +225,9 @@ impl Reign<'_> {
 
 /// Returns the line to add. It has a name only if one lock stands out, because a user may copy it without a check.
 fn remedy(locks: &[Candidate]) -> String {
-    let plausible = locks.iter().filter(|it| it.is_worth_naming());
-    let strongest = plausible.clone().filter_map(|it| it.demand).max();
-    match plausible.filter(|it| it.demand == strongest).collect::<Vec<_>>()[..] {
+    let plausible = locks.iter().filter(|lock| lock.is_worth_naming());
+    let strongest = plausible.clone().filter_map(|lock| lock.demand).max();
+    match plausible.filter(|lock| lock.demand == strongest).collect::<Vec<_>>()[..] {
         [lock] => format!(
             "if '{}' is the election lock, set prefix = {:?} in [deploy.witness]",
             lock.name, lock.plain_name

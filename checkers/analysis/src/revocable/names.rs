@@ -2,7 +2,7 @@
 
 fn words(name: &str) -> Vec<&str> {
     name.split(|c: char| !c.is_alphanumeric())
-        .filter(|it| !it.is_empty())
+        .filter(|word| !word.is_empty())
         .collect()
 }
 
@@ -20,5 +20,5 @@ pub(super) fn differ_in_id(one: &str, other: &str) -> bool {
     let pairs = one.iter().zip(&other).filter(|(a, b)| a != b);
     let mut differing = pairs.flat_map(|(a, b)| [a, b]);
     let is_id = |word: &&str| word.contains(char::is_numeric) || word.chars().all(|c| c.is_ascii_hexdigit());
-    one.len() == other.len() && differing.clone().all(is_id) && differing.any(|it| it.contains(char::is_alphabetic))
+    one.len() == other.len() && differing.clone().all(is_id) && differing.any(|word| word.contains(char::is_alphabetic))
 }

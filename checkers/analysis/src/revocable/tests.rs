@@ -83,7 +83,7 @@ fn choice(setting: &str, script: &str) -> String {
     let mut run = LockEvidence::new(shape, servers, Nanos::secs(5));
     let server = LockServer::ALL
         .into_iter()
-        .find(|it| setting.contains(it.name()))
+        .find(|server| setting.contains(server.name()))
         .unwrap();
     let report = WitnessReport {
         default_reads: None,

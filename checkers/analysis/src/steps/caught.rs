@@ -88,7 +88,10 @@ impl StepCatch {
         };
         if let Some(rival) = passer.filter(|host| host != own && self.passed.is_none()) {
             self.passed = Some((rival, event.position()));
-            let has_object = self.objects.get(&rival).is_some_and(|it| it.contains(request.object()));
+            let has_object = self
+                .objects
+                .get(&rival)
+                .is_some_and(|objects| objects.contains(request.object()));
             self.is_of_lock = has_object && shape.has_leaders();
         }
     }

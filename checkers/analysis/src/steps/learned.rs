@@ -131,7 +131,7 @@ impl Moments {
                     .extend(step.targets.iter().map(|host| (*host, event.time, Nanos::MAX)));
             }
             Body::Started { host, .. } => {
-                let own = self.shutdowns.iter_mut().filter(|it| it.0 == *host);
+                let own = self.shutdowns.iter_mut().filter(|shutdown| shutdown.0 == *host);
                 own.for_each(|(.., end)| *end = event.time.min(*end));
             }
             _ => {}
@@ -149,8 +149,8 @@ impl Moments {
         let timeout = header.failure_timeout();
         let is_single = self.shape.is_single() && !self.has_turns;
         let leads = |at: Nanos| {
-            let mut own = self.beliefs.reigns().iter().filter(|it| it.host == host);
-            own.any(|it| it.first_evidence.time <= at && it.end.as_ref().is_none_or(|(end, _)| at <= end.time))
+            let mut own = self.beliefs.reigns().iter().filter(|reign| reign.host == host);
+            own.any(|reign| reign.first_evidence.time <= at && reign.end.as_ref().is_none_or(|(end, _)| at <= end.time))
         };
         let is_ready = self.ready.get(&host).is_none_or(|ready| *ready <= time);
         let mut shutdowns = self.shutdowns.iter();
@@ -175,7 +175,8 @@ fn near(timeout: Nanos) -> Nanos {
 /// Returns the second of `steps`, if the first two are one change in two requests.
 pub fn second_change(steps: &[StepEvent], near: Nanos) -> Option<&StepEvent> {
     let [first, second, ..] = steps else { return None };
-    let is_change = |it: &StepEvent| !it.reads && !it.is_work && !it.in_transaction && it.outcome == WriteOutcome::Ok;
+    let is_change =
+        |step: &StepEvent| !step.reads && !step.is_work && !step.in_transaction && step.outcome == WriteOutcome::Ok;
     let is_close = second.sent <= first.ended + near && first.object() == second.object();
     (is_change(first) && is_change(second) && is_close).then_some(second)
 }
@@ -200,23 +201,24 @@ impl Learned {
             .unread
             .of_lock(header, &moments.grants, moments.beliefs.reigns());
         learned.hidden = hidden.first().map(|connection| connection.describe());
-        let is_used = |protocol: &WriteProtocol| moments.steps.values().flatten().any(|it| it.protocol == *protocol);
+        let is_used =
+            |protocol: &WriteProtocol| moments.steps.values().flatten().any(|step| step.protocol == *protocol);
         learned.protocols = WriteProtocol::ALL.into_iter().filter(is_used).collect();
         let near = near(header.failure_timeout());
-        let work = moments.steps.values().flatten().filter(|it| it.is_work);
+        let work = moments.steps.values().flatten().filter(|step| step.is_work);
         let mut counts = BTreeMap::<String, usize>::new();
         for step in moments
             .steps
             .values()
             .flatten()
-            .filter(|it| it.outcome != WriteOutcome::Fail)
+            .filter(|step| step.outcome != WriteOutcome::Fail)
         {
             *counts.entry(step.step.clone()).or_default() += 1;
         }
         // A poll goes on inside the lock, but also far from it.
         let most = work.clone().count() * 4;
         let is_routine = |step: &StepEvent| counts.get(&step.step).is_some_and(|count| *count > most);
-        let work: BTreeSet<_> = work.map(|it| it.object().to_lowercase()).collect();
+        let work: BTreeSet<_> = work.map(|step| step.object().to_lowercase()).collect();
         for (host, mut steps) in std::mem::take(&mut moments.steps) {
             steps.sort_by_key(|step| step.sent);
             let mut last_changes = BTreeMap::new();
@@ -228,9 +230,14 @@ impl Learned {
                 let Some(situation) = moments.situation(host, step.sent, header) else {
                     continue;
                 };
-                let recent = steps[..index].iter().rev().take_while(|it| step.sent <= it.sent + near);
-                let mut earlier = recent.take_while(|it| it.step != step.step).filter(|it| !it.is_work);
-                let ends_turn = situation == Situation::Job && last_change.is_some_and(|it| *it != step.step);
+                let recent = steps[..index]
+                    .iter()
+                    .rev()
+                    .take_while(|earlier| step.sent <= earlier.sent + near);
+                let mut earlier = recent
+                    .take_while(|earlier| earlier.step != step.step)
+                    .filter(|earlier| !earlier.is_work);
+                let ends_turn = situation == Situation::Job && last_change.is_some_and(|change| *change != step.step);
                 let seen = learned.steps.entry((situation, step.step.clone())).or_default();
                 seen.count += 1;
                 seen.hosts.insert(host);
@@ -238,16 +245,17 @@ impl Learned {
                 seen.is_work |= step.is_work;
                 seen.in_transaction |= step.in_transaction;
                 seen.follows += u64::from(earlier.clone().next().is_some());
-                seen.follows_change += u64::from(ends_turn || earlier.any(|it| it.may_change() && !it.in_transaction));
+                seen.follows_change +=
+                    u64::from(ends_turn || earlier.any(|other| other.may_change() && !other.in_transaction));
                 seen.precedes_change += u64::from(second_change(&steps[index..], near).is_some());
                 let mut later = steps[index + 1..]
                     .iter()
-                    .take_while(|it| it.sent <= step.sent + header.failure_timeout());
+                    .take_while(|later| later.sent <= step.sent + header.failure_timeout());
                 let leads_to_work = match later.clone().next() {
                     // The commit of the work counts as work too.
                     _ if !work.is_empty() => {
-                        let is_work = |it: &StepEvent| it.is_work && !it.is_commit();
-                        !is_routine(step) && later.find(|it| !is_routine(it)).is_some_and(is_work)
+                        let is_work = |step: &StepEvent| step.is_work && !step.is_commit();
+                        !is_routine(step) && later.find(|next| !is_routine(next)).is_some_and(is_work)
                     }
                     Some(next) => moments.has_win(host, step.sent, next.sent),
                     None => moments.has_win(host, step.sent, step.sent + header.failure_timeout()),
@@ -259,8 +267,8 @@ impl Learned {
                         .beliefs
                         .reigns()
                         .iter()
-                        .filter(|it| it.host == host)
-                        .filter_map(|it| it.end.as_ref())
+                        .filter(|reign| reign.host == host)
+                        .filter_map(|reign| reign.end.as_ref())
                         .any(|(end, _)| end.time.0.abs_diff(step.sent.0) <= near.0);
                 seen.surrounds += u64::from(is_near_win || situation == Situation::Shutdown);
             }

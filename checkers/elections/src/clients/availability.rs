@@ -45,7 +45,7 @@ fn describe(state: &State, gap: Gap, guarantee: Guarantee, title: String) -> Fac
     let attempts = log
         .attempts()
         .filter(|attempt| attempt.end > gap.from && attempt.begin < to);
-    let event = |it: Option<&Operation>| it.map(|it| log.source(it).event);
+    let event = |operation: Option<&Operation>| operation.map(|operation| log.source(operation).event);
     let evidence: Vec<_> = event(attempts.clone().next())
         .into_iter()
         .chain(event(attempts.clone().next_back()))
@@ -60,8 +60,8 @@ fn judge_outage(state: &State) -> Verdict {
     }
     let mut faults = ClientFigures::new(&state.header, &state.clients, &state.fault_log).faults;
     let longest = |gap: fn(&FaultFigures) -> Option<Gap>| faults.iter().filter_map(gap).map(|gap| gap.duration).max();
-    let writes = longest(|it| Some(it.write_outage)).unwrap_or_default();
-    let reads = longest(|it| it.read_outage);
+    let writes = longest(|fault| Some(fault.write_outage)).unwrap_or_default();
+    let reads = longest(|fault| fault.read_outage);
     let bound = state
         .header
         .plan
@@ -69,20 +69,20 @@ fn judge_outage(state: &State) -> Verdict {
         .client
         .as_ref()
         .and_then(|client| client.max_outage);
-    faults.retain(|it| bound.is_some_and(|bound| it.write_outage.duration > bound));
+    faults.retain(|fault| bound.is_some_and(|bound| fault.write_outage.duration > bound));
     // The last fault that shares a gap with the time before the first one names it.
-    faults.sort_by_key(|it| (it.write_outage.from, it.fault.is_none()));
-    faults.dedup_by_key(|it| it.write_outage);
+    faults.sort_by_key(|fault| (fault.write_outage.from, fault.fault.is_none()));
+    faults.dedup_by_key(|fault| fault.write_outage);
     let proven = faults
         .iter()
-        .filter(|it| Some(attempted_time(state, it.write_outage)) > bound);
+        .filter(|fault| Some(attempted_time(state, fault.write_outage)) > bound);
     let anomalies: Vec<_> = proven
-        .map(|it| {
-            let gap = it.write_outage;
+        .map(|fault| {
+            let gap = fault.write_outage;
             let bound = bound.unwrap_or_default();
             let title = format!(
                 "no write was acknowledged for {} ({}), and max-outage is {bound}",
-                gap.duration, it.description
+                gap.duration, fault.description
             );
             describe(state, gap, Guarantee::Outage, title).judge(state)
         })
@@ -117,8 +117,8 @@ fn recovery(state: &State) -> Verdict {
     let acknowledged = log
         .operations
         .iter()
-        .filter(|it| it.is_acknowledged() && it.end > began.time)
-        .map(|it| it.end);
+        .filter(|operation| operation.is_acknowledged() && operation.end > began.time)
+        .map(|operation| operation.end);
     let probes = log.contents().filter(|read| read.is_writable).map(|read| read.began);
     let gap = Gap {
         duration: stopped - began.time,

@@ -20,7 +20,7 @@ const QUOTED_ERRORS: usize = 3;
 /// Quotes the most frequent errors of `operations`.
 pub(super) fn frequent_errors<'a>(log: &'a ClientLog, operations: impl Iterator<Item = &'a Operation>) -> String {
     let mut counts = BTreeMap::new();
-    for error in operations.filter_map(|it| log.source(it).error.as_ref()) {
+    for error in operations.filter_map(|operation| log.source(operation).error.as_ref()) {
         *counts.entry(error).or_insert(0) += 1;
     }
     let mut errors: Vec<_> = counts.into_iter().collect();
@@ -40,8 +40,16 @@ pub(super) fn frequent_errors<'a>(log: &'a ClientLog, operations: impl Iterator<
 
 fn judge(state: &State) -> Verdict {
     let log = &state.clients;
-    let of_kind = |is_write| log.operations.iter().filter(move |it| it.kind.is_write() == is_write);
-    let [writes, reads] = [true, false].map(|is_write| of_kind(is_write).filter(|it| it.outcome == Kind::Ok).count());
+    let of_kind = |is_write| {
+        log.operations
+            .iter()
+            .filter(move |operation| operation.kind.is_write() == is_write)
+    };
+    let [writes, reads] = [true, false].map(|is_write| {
+        of_kind(is_write)
+            .filter(|operation| operation.outcome == Kind::Ok)
+            .count()
+    });
     if let Some(defect) = &log.defect {
         return Verdict::unknown(CLIENTS.name, defect.clone());
     } else if writes == 0 {
@@ -64,9 +72,12 @@ fn judge(state: &State) -> Verdict {
         );
     }
     let servers = |only_ok: bool| {
-        let operations = log.operations.iter().filter(|it| !only_ok || it.outcome == Kind::Ok);
+        let operations = log
+            .operations
+            .iter()
+            .filter(|operation| !only_ok || operation.outcome == Kind::Ok);
         operations
-            .filter_map(|it| log.source(it).server)
+            .filter_map(|operation| log.source(operation).server)
             .collect::<BTreeSet<_>>()
     };
     let silent = &servers(false) - &servers(true);
@@ -75,7 +86,9 @@ fn judge(state: &State) -> Verdict {
         summary += &format!("; no operation succeeded on {}", name::format_list(silent));
     }
     let mut verdict = Verdict::new(CLIENTS.name, summary, Vec::new());
-    let unknown = of_kind(true).filter(|it| it.outcome == Kind::Info).count();
+    let unknown = of_kind(true)
+        .filter(|operation| operation.outcome == Kind::Info)
+        .count();
     let figures = [
         ("acknowledged writes", writes),
         ("writes with an unknown outcome", unknown),

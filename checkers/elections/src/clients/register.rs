@@ -33,12 +33,13 @@ fn completed(log: &ClientLog) -> Vec<&Operation> {
         Origin::Unreported(_) => true,
         Origin::Nobody => value == 0,
     };
-    let is_relevant =
-        |it: &Operation| it.kind == OperationKind::Set || (it.kind == OperationKind::Get && has_source(it.value));
+    let is_relevant = |operation: &Operation| {
+        operation.kind == OperationKind::Set || (operation.kind == OperationKind::Get && has_source(operation.value))
+    };
     let from = log.judged_from.unwrap_or(Nanos::MAX);
     log.operations
         .iter()
-        .filter(|it| it.outcome == Kind::Ok && it.begin > from && is_relevant(it))
+        .filter(|operation| operation.outcome == Kind::Ok && operation.begin > from && is_relevant(operation))
         .collect()
 }
 
@@ -47,19 +48,25 @@ fn history(log: &ClientLog, completed: &[&Operation]) -> Result<History, String>
     // Of the writes with an unknown outcome, only those matter that a read has returned.
     let pending: BTreeMap<_, _> = completed
         .iter()
-        .filter_map(|it| match log.origin(it.value) {
+        .filter_map(|operation| match log.origin(operation.value) {
             Origin::Reported(write) if write.outcome == Kind::Info || Some(write.begin) <= log.judged_from => {
-                Some((it.value, write.begin))
+                Some((operation.value, write.begin))
             }
-            Origin::Unreported(started) => Some((it.value, started)),
+            Origin::Unreported(started) => Some((operation.value, started)),
             _ => None,
         })
         .collect();
     let mut events = Vec::new();
-    for (process, it) in (0..).zip(completed) {
-        let is_write = it.kind.is_write();
-        events.push((it.begin, false, process, is_write, if is_write { it.value } else { 0 }));
-        events.push((it.end, true, process, is_write, it.value));
+    for (process, operation) in (0..).zip(completed) {
+        let is_write = operation.kind.is_write();
+        events.push((
+            operation.begin,
+            false,
+            process,
+            is_write,
+            if is_write { operation.value } else { 0 },
+        ));
+        events.push((operation.end, true, process, is_write, operation.value));
     }
     events.extend(
         (completed.len() as i64..)
@@ -88,22 +95,29 @@ fn history(log: &ClientLog, completed: &[&Operation]) -> Result<History, String>
 }
 
 fn describe(log: &ClientLog, title: String, operations: &[&Operation]) -> Fact {
-    let tell = |it: &&Operation| {
-        let source = log.source(it);
-        let value = if it.value == 0 {
+    let tell = |operation: &&Operation| {
+        let source = log.source(operation);
+        let value = if operation.value == 0 {
             "no value".into()
         } else {
-            it.value.to_string()
+            operation.value.to_string()
         };
         let server = source.server.map_or("The database".into(), |server| server.to_string());
-        let verb = if it.kind.is_write() { "acknowledged" } else { "returned" };
+        let verb = if operation.kind.is_write() {
+            "acknowledged"
+        } else {
+            "returned"
+        };
         format!(
             "{server} {verb} {value} to a client on {} (#{}).",
             source.host, source.event.index
         )
     };
-    let evidence: Vec<_> = operations.iter().map(|it| log.source(it).event).collect();
-    let hosts: Vec<_> = operations.iter().filter_map(|it| log.source(it).server).collect();
+    let evidence: Vec<_> = operations.iter().map(|operation| log.source(operation).event).collect();
+    let hosts: Vec<_> = operations
+        .iter()
+        .filter_map(|operation| log.source(operation).server)
+        .collect();
     fact(
         Guarantee::Linearizable,
         title,
@@ -116,11 +130,11 @@ fn describe(log: &ClientLog, title: String, operations: &[&Operation]) -> Fact {
 /// Returns one anomaly for each period in which a server returned stale values.
 fn stale_periods(state: &State, mut stale: Vec<StaleRead>) -> Vec<Fact> {
     let log = &state.clients;
-    let server = |it: &StaleRead| log.source(it.read).server;
-    stale.sort_by_key(|it| (server(it), it.read.begin));
+    let server = |stale: &StaleRead| log.source(stale.read).server;
+    stale.sort_by_key(|stale| (server(stale), stale.read.begin));
     let periods = stale.chunk_by(|a, b| server(a) == server(b) && b.read.begin - a.read.begin < MAX_PAUSE);
     let describe = |period: &[StaleRead]| {
-        let oldest = period.iter().max_by_key(|it| it.age())?;
+        let oldest = period.iter().max_by_key(|stale| stale.age())?;
         let name = server(oldest).map_or("the database".into(), |server| server.to_string());
         let reads = count(period.len() as u64, "stale read", "stale reads");
         let title = format!(
@@ -141,8 +155,17 @@ fn judge(state: &State) -> Verdict {
     let name = LINEARIZABLE.name;
     let completed = completed(log);
     // A wrong template finds no value, which would look like an empty register.
-    if log.defect.is_some() || !completed.iter().any(|it| it.kind == OperationKind::Get && it.value > 0) {
-        let errors = frequent_errors(log, log.operations.iter().filter(|it| it.kind == OperationKind::Get));
+    if log.defect.is_some()
+        || !completed
+            .iter()
+            .any(|operation| operation.kind == OperationKind::Get && operation.value > 0)
+    {
+        let errors = frequent_errors(
+            log,
+            log.operations
+                .iter()
+                .filter(|operation| operation.kind == OperationKind::Get),
+        );
         return Verdict::unknown(
             name,
             log.defect

@@ -35,7 +35,7 @@ fn unexplained_values(log: &ClientLog) -> [Observations; 2] {
     let gets = log
         .operations
         .iter()
-        .filter(|it| it.kind == OperationKind::Get && it.value > 0 && is_judged(it.begin));
+        .filter(|operation| operation.kind == OperationKind::Get && operation.value > 0 && is_judged(operation.begin));
     let of_register = gets.map(|get| {
         (
             OperationKind::Set,

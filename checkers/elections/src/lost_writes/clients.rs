@@ -50,8 +50,12 @@ fn rival<'a>(state: &'a State, loss: &Loss) -> Option<(Name, &'a Operation)> {
         .additions()
         .filter(|write| write.begin > first_end && write.end < last_begin);
     let survivors = between.filter(|write| loss.read.contains(write.value));
-    let by_others =
-        survivors.filter_map(|write| Some((state.clients.source(write).server.filter(|it| *it != own)?, write)));
+    let by_others = survivors.filter_map(|write| {
+        Some((
+            state.clients.source(write).server.filter(|server| *server != own)?,
+            write,
+        ))
+    });
     by_others.min_by_key(|(_, write)| write.end)
 }
 
@@ -105,28 +109,32 @@ pub(super) fn evidence(state: &State) -> Result<Evidence, String> {
         .as_ref()
         .and_then(|client| client.max_loss);
     let group = |loss: &Loss| {
-        let server = loss.server.map_or("the database".into(), |it| it.to_string());
+        let server = loss.server.map_or("the database".into(), |server| server.to_string());
         let (from, to) = loss.period();
         let writes = count(loss.writes.len() as u64, "write", "writes");
         let title = format!("{writes} that {server} acknowledged within {} got lost", to - from);
         let fault = loss.fault(&state.fault_log);
-        let of_fault = figures.iter().find(|it| it.fault == fault && fault.is_some());
+        let of_fault = figures.iter().find(|figures| figures.fault == fault && fault.is_some());
         let mut lost = describe(state, loss, Guarantee::DurableWrites, title);
-        if let Some(bound) = bound.filter(|bound| of_fault.is_some_and(|it| it.lost_span <= *bound)) {
+        if let Some(bound) = bound.filter(|bound| of_fault.is_some_and(|figures| figures.lost_span <= *bound)) {
             lost.fact.kind = table::Kind::AllowedLoss;
             lost.fact.title += &format!("; max-loss allows {bound}");
         }
         lost
     };
-    let acknowledged: Vec<_> = log.additions().map(|it| it.end).collect();
-    let lost_count = losses.iter().flat_map(|it| &it.writes).count();
+    let acknowledged: Vec<_> = log.additions().map(|addition| addition.end).collect();
+    let lost_count = losses.iter().flat_map(|loss| &loss.writes).count();
     let all = count(acknowledged.len() as u64, "acknowledged write", "acknowledged writes");
     let holders: BTreeSet<_> = log
         .contents()
         .filter(|read| read.is_writable)
         .map(|read| read.name())
         .collect();
-    let span = figures.iter().map(|it| it.lost_span).max().unwrap_or_default();
+    let span = figures
+        .iter()
+        .map(|figures| figures.lost_span)
+        .max()
+        .unwrap_or_default();
     Ok(Evidence {
         acknowledged,
         lost_count,

@@ -152,9 +152,9 @@ impl Story {
     fn expect(&self, checker: &str, validity: Validity, words: &str) {
         let verdict = crate::judge(&self.header, &self.events)
             .into_iter()
-            .find(|it| it.checker == checker)
+            .find(|verdict| verdict.checker == checker)
             .unwrap();
-        let titles: String = verdict.anomalies.iter().map(|it| it.title.as_str()).collect();
+        let titles: String = verdict.anomalies.iter().map(|anomaly| anomaly.title.as_str()).collect();
         assert!(
             verdict.validity == validity && (verdict.summary.clone() + &titles).contains(words),
             "{verdict:#?}"

@@ -48,7 +48,10 @@ fn a_crash_after_the_restart_that_heals_a_clock_is_not_counted() {
             }
         }
         let mut verdicts = judge(&header(), &events).into_iter();
-        verdicts.find(|it| it.checker == "restart").unwrap().total_anomalies
+        verdicts
+            .find(|verdict| verdict.checker == "restart")
+            .unwrap()
+            .total_anomalies
     };
     assert_eq!([25, 50, 9000].map(crashes), [1, 0, 1]);
 }

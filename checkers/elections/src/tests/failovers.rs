@@ -67,7 +67,12 @@ fn a_change_of_leader_in_the_setup_is_no_failover() {
     let text = "0 n1 elected 1/1; 10 n1 deposed 1; 900 n2 elected 2/1; 1000 phase faults; 1100 fault 1 kill n2; \
                 1200 n3 elected 3/1; 2000 phase heal";
     let figures = verdict(&header(), "recovery", text).measurements;
-    let figure = |name: &str| figures.iter().find(|it| it.name == name).map(|it| it.value);
+    let figure = |name: &str| {
+        figures
+            .iter()
+            .find(|figure| figure.name == name)
+            .map(|figure| figure.value)
+    };
     assert_eq!((figure("failovers"), figure("failover max")), (Some(1.0), Some(0.1)));
 }
 
@@ -76,7 +81,12 @@ fn a_brief_return_of_the_old_leader_does_not_begin_the_next_failover() {
     let text = "0 n1 elected 0/1; 1 phase faults; 100 n1 deposed 1; 200 n2 elected 0/1; 300 n1 elected 0/2; \
                 310 n1 deposed 2; 1100 fault 1 kill n2; 1200 n3 elected 0/1; 2000 phase heal";
     let figures = verdict(&header(), "recovery", text).measurements;
-    let figure = |name: &str| figures.iter().find(|it| it.name == name).map(|it| it.value);
+    let figure = |name: &str| {
+        figures
+            .iter()
+            .find(|figure| figure.name == name)
+            .map(|figure| figure.value)
+    };
     assert_eq!((figure("failovers"), figure("failover max")), (Some(2.0), Some(0.1)));
 }
 

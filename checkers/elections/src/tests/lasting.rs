@@ -17,7 +17,10 @@ fn prolongs(header: &Header, text: &str, now: u64) -> bool {
 }
 
 fn with_bound(mut header: Header, guarantee: Guarantee, seconds: u64) -> Header {
-    let promise = header.promises.iter_mut().find(|it| it.guarantee == guarantee);
+    let promise = header
+        .promises
+        .iter_mut()
+        .find(|promise| promise.guarantee == guarantee);
     promise.unwrap().time_bound = Some(Nanos::secs(seconds));
     header
 }
@@ -102,7 +105,7 @@ fn double_work_that_lasts_to_the_end_says_so_and_a_wrong_clock_does_not_excuse_i
     let promise = header
         .promises
         .iter_mut()
-        .find(|it| it.guarantee == Guarantee::ExclusiveWork);
+        .find(|promise| promise.guarantee == Guarantee::ExclusiveWork);
     promise.unwrap().holds = Holds::Unless(vec![FaultKind::Clock]);
     let text = |step_down: &str, until| {
         let work = working("n1", 100, until) + &working("n2", 1050, 5200);
@@ -149,12 +152,14 @@ fn a_lock_that_stays_idle_is_a_hazard_and_one_that_is_passed_on_is_not() {
                 .replace(r#""work""#, keys),
         )
         .unwrap();
-        header.promises.retain(|it| it.guarantee != Guarantee::Stability);
+        header
+            .promises
+            .retain(|promise| promise.guarantee != Guarantee::Stability);
         header.promises.push(Promise::for_stability());
         header
             .promises
             .iter_mut()
-            .for_each(|it| it.failure_timeout = Some(Nanos::millis(1500)));
+            .for_each(|promise| promise.failure_timeout = Some(Nanos::millis(1500)));
         header
     };
     let stability = |keys, held, validity, words| check(&of(keys), "stability", &turns(held), validity, words);
@@ -204,7 +209,7 @@ fn a_failover_is_bounded_by_the_lease_unless_a_server_has_restarted() {
     header
         .promises
         .iter_mut()
-        .for_each(|it| it.is_estimate = it.guarantee == Guarantee::Progress);
+        .for_each(|promise| promise.is_estimate = promise.guarantee == Guarantee::Progress);
     let text = |events: &str| {
         let answers = answers(&[], 1000, 1200) + &answers(&[], 20_000, 20_200);
         format!("10 n1 elected 0/1; 60 phase faults; 500 n1 deposed 1; {events}; {answers}")
@@ -298,7 +303,7 @@ fn a_long_time_without_a_job_shows_in_the_ticks_and_is_charged_to_one_fault() {
     let gap = |id| {
         figures
             .iter()
-            .find(|it| it.name.ends_with(&format!("(fault {id})")))
+            .find(|figure| figure.name.ends_with(&format!("(fault {id})")))
             .unwrap()
             .value
     };

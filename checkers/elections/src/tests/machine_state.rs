@@ -34,7 +34,7 @@ fn a_pause_of_the_program_hides_no_overlap_of_machines() {
     }
     let judged = |header: &Header| {
         let verdicts = judge(header, &events);
-        let of = |checker| verdicts.iter().find(|it| it.checker == checker).unwrap();
+        let of = |checker| verdicts.iter().find(|verdict| verdict.checker == checker).unwrap();
         let running = of("exclusion").anomalies[0].overlap.unwrap().running;
         (running, of("step-down").validity)
     };

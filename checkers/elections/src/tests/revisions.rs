@@ -12,14 +12,14 @@ pub(super) fn parse(word: &str, w: &mut Words) -> UnsolicitedEvent {
             deleted: key.starts_with('-'),
         };
         w.0.by_ref()
-            .map(|it| change(it.split_once(':').unwrap()))
+            .map(|word| change(word.split_once(':').unwrap()))
             .into_iter()
             .collect::<Vec<_>>()
     };
     match word {
         "revision" => UnsolicitedEvent::Revision(MemberRevision {
             revision: w.number(),
-            index: w.0.nth(1).map(|it| it.parse().unwrap()),
+            index: w.0.nth(1).map(|word| word.parse().unwrap()),
         }),
         "acknowledges" => UnsolicitedEvent::Changed { changes: changes(w) },
         _ => UnsolicitedEvent::Watched(WatchBatch {
@@ -38,9 +38,12 @@ pub(super) fn etcd() -> Header {
 fn assert_violations(checker: &str, cases: &[(&str, &str)]) {
     for (text, expected) in cases {
         let verdicts = judge(&etcd(), &history(text));
-        let verdict = verdicts.iter().find(|it| it.checker == checker).unwrap();
-        let violations = verdict.anomalies.iter().filter(|it| it.severity == Severity::Violation);
-        let titles: Vec<_> = violations.map(|it| it.title.as_str()).collect();
+        let verdict = verdicts.iter().find(|verdict| verdict.checker == checker).unwrap();
+        let violations = verdict
+            .anomalies
+            .iter()
+            .filter(|anomaly| anomaly.severity == Severity::Violation);
+        let titles: Vec<_> = violations.map(|violation| violation.title.as_str()).collect();
         assert_eq!(titles.join("; "), *expected, "{text}");
     }
 }
@@ -66,7 +69,10 @@ fn an_agreement_between_two_episodes_does_not_replace_the_one_at_the_end() {
         &etcd(),
         &history(&format!("{early}; 30 n1 replica 9 2; 30 n2 replica 9 2")),
     );
-    let verdict = verdicts.iter().find(|it| it.checker == "replica-agreement").unwrap();
+    let verdict = verdicts
+        .iter()
+        .find(|verdict| verdict.checker == "replica-agreement")
+        .unwrap();
     assert_eq!(verdict.summary, "n3 did not report revision 9");
 }
 

@@ -31,7 +31,7 @@ fn is_missed(header: &Header, text: &str) -> bool {
     let found = verdict(header, "recovery", text).anomalies;
     found
         .iter()
-        .any(|it| it.title.starts_with("nobody took over from n1") && it.severity == Severity::Hazard)
+        .any(|anomaly| anomaly.title.starts_with("nobody took over from n1") && anomaly.severity == Severity::Hazard)
 }
 
 fn is_held(header: &Header, text: &str, now: u64) -> bool {
@@ -39,8 +39,8 @@ fn is_held(header: &Header, text: &str, now: u64) -> bool {
     let now = Nanos::millis(now);
     history(text)
         .iter()
-        .filter(|it| it.time <= now)
-        .for_each(|it| phase_extender.notify(it));
+        .filter(|event| event.time <= now)
+        .for_each(|event| phase_extender.notify(event));
     phase_extender.held_hosts(now) == [name("n1")]
 }
 
@@ -51,7 +51,7 @@ fn a_plan_that_sees_only_work_says_nothing_about_the_role() {
     assert!(
         found
             .iter()
-            .any(|it| it.title.starts_with("nobody took over the work from n1")),
+            .any(|anomaly| anomaly.title.starts_with("nobody took over the work from n1")),
         "{found:?}"
     );
 }
@@ -99,7 +99,7 @@ fn a_partition_removes_no_leader_from_a_shared_folder() {
         &format!("1001..1002 fault 1 partition n1; 3010..3011 heal 1; {keeps_lock}"),
         5100,
     );
-    let findings = [header, unkeyed("")].map(|it| verdict(&it, "progress", &text).anomalies.len());
+    let findings = [header, unkeyed("")].map(|header| verdict(&header, "progress", &text).anomalies.len());
     assert_eq!(findings, [0, 1]);
 }
 
@@ -147,7 +147,7 @@ fn the_return_of_the_victim_is_no_failover() {
             &format!("50 n1 elected 1/1; 3020 n1 started 2; 3100 {next} elected 2/1"),
         );
         let figures = verdict(&header(), "recovery", &text).measurements;
-        figures.iter().find(|it| it.name == "failovers").unwrap().value
+        figures.iter().find(|figure| figure.name == "failovers").unwrap().value
     };
     assert_eq!([failovers("n1"), failovers("n2")], [0.0, 1.0]);
 }
@@ -199,7 +199,7 @@ fn only_a_clean_takeover_ends_a_fault_early() {
         let mut phase_extender = crate::phase_extender(&header).unwrap();
         history(&format!("{start}; {events}"))
             .iter()
-            .for_each(|it| phase_extender.notify(it));
+            .for_each(|event| phase_extender.notify(event));
         let ends = [1220, 60_000, 60_001].map(|now| phase_extender.ends_faults(Nanos::millis(now)));
         assert_eq!(ends, [false, is_early, false], "{events}");
     }
@@ -208,7 +208,7 @@ fn only_a_clean_takeover_ends_a_fault_early() {
 #[test]
 fn a_successor_needs_a_majority_of_each_kind_of_servers() {
     let mut header = awaiting(unkeyed(r#""servers":"etcd,postgres","#));
-    header.hosts.iter_mut().for_each(|it| it.role = HostRole::Candidate);
+    header.hosts.iter_mut().for_each(|host| host.role = HostRole::Candidate);
     header.hosts.extend(["s1", "s2", "s3", "s4"].map(|server| HostSpec {
         name: name(server),
         role: HostRole::Server,

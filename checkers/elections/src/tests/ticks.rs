@@ -49,7 +49,11 @@ fn a_missed_tick_is_a_hazard_and_the_end_of_all_jobs_a_violation() {
     ] {
         let found = verdict(&pool(SCHEDULE), "recovery", &days(with_job, FAULT));
         assert_eq!(
-            found.anomalies.iter().map(|it| it.severity).collect::<Vec<_>>(),
+            found
+                .anomalies
+                .iter()
+                .map(|anomaly| anomaly.severity)
+                .collect::<Vec<_>>(),
             expected,
             "{found:#?}"
         );
@@ -67,7 +71,7 @@ fn a_job_without_an_end_is_a_hazard_once_a_later_one_has_ended() {
         let events = days("abcd", &format!("{FAULT}; 30 n2 finishes a; {ends}"));
         let found = verdict(&pool(SCHEDULE), "recovery", &events).anomalies;
         assert_eq!(
-            found.iter().map(|it| it.severity).collect::<Vec<_>>(),
+            found.iter().map(|anomaly| anomaly.severity).collect::<Vec<_>>(),
             vec![Severity::Hazard; hazards],
             "{ends}"
         );

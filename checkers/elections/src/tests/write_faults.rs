@@ -70,7 +70,7 @@ fn check(kind: WriteFault, text: &str, validity: Validity, words: &str) {
         .collect();
     let found = judge(&planned(), &events)
         .into_iter()
-        .find(|it| it.checker == kind.name())
+        .find(|verdict| verdict.checker == kind.name())
         .unwrap();
     well_formed(&found, &events);
     assert!(

@@ -119,8 +119,8 @@ fn is_disturbed(first: &Turn, next: &Turn, period: Nanos, state: &State) -> bool
         FaultKind::Clock => fault.is_active_in(from - period, to),
         _ => fault.is_active_in(from, to) && touches(state, fault, &[first.host]),
     };
-    let mut replicas = state.header.hosts.iter().filter(|it| it.accepts_operations);
-    replicas.any(|it| delays(it.name, from - period, to, state).next().is_some())
+    let mut replicas = state.header.hosts.iter().filter(|host| host.accepts_operations);
+    replicas.any(|replica| delays(replica.name, from - period, to, state).next().is_some())
         || state.fault_log.faults().iter().any(breaks_off)
 }
 

@@ -32,9 +32,9 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     about: "a leader that has lost its lock steps down before it takes the lock again",
     applies: |header| {
         // A Lease shows the holder, and not what the replica believes.
-        let shows_step_down = |it: &Observe| match it.is_sampled() {
-            true => it.lease.is_none(),
-            false => it.elected.is_some() && it.deposed.is_some(),
+        let shows_step_down = |observe: &Observe| match observe.is_sampled() {
+            true => observe.lease.is_none(),
+            false => observe.elected.is_some() && observe.deposed.is_some(),
         };
         let plan = &header.plan;
         plan.has_witnesses() && plan.shape().holders() == 1 && plan.deploy.judged_signal().is_some_and(shows_step_down)
@@ -70,12 +70,12 @@ fn gaps<'a>(lock: &'a ElectionLock<'a>, state: &'a State) -> Vec<Gap<'a>> {
         let losses = &state.grants.witnesses().get(&server)?.losses;
         let is_watched = !after.grant.is_found() && !losses.iter().any(|at| (end.0..granted).contains(at));
         // After a jump of the server's clock, the age of an expiry reaches back beyond the last renewal.
-        let renewed = before.grant.events.iter().rfind(|(_, it)| !it.change.is_end());
+        let renewed = before.grant.events.iter().rfind(|(_, event)| !event.change.is_end());
         let lost = (end.0.time - end.1.age).max(renewed.map_or(Nanos::ZERO, |(at, _)| at.time + NEAR).min(end.0.time));
         let spans = |reign: &&ReignInterval| {
             [before, after]
                 .iter()
-                .all(|hold| hold.holder.is_none_or(|it| it == reign.host))
+                .all(|hold| hold.holder.is_none_or(|holder| holder == reign.host))
                 && reign.first_evidence.time < lost
                 && reign.definitely_led_until().time > granted.time + NEAR + line_delay + state.scheduling_delay
         };
@@ -210,7 +210,7 @@ fn judge(state: &State) -> Verdict {
         let (at, event) = gap.end;
         let covers = |hold: &Hold| {
             hold.grant.key() != event.key
-                && hold.holder.is_none_or(|it| it == gap.reign.host)
+                && hold.holder.is_none_or(|holder| holder == gap.reign.host)
                 && hold.grant.from() < *at
                 && hold.grant.closed.is_none_or(|closed| closed > *at)
         };

@@ -11,8 +11,12 @@ use splitbrain_core::{Action, Name, Nanos};
 pub(crate) fn idle_clock_jump(state: &State) -> Option<&LoggedFault> {
     let plan = &state.header.plan;
     let is_scenario = plan.awaits_takeover() && plan.has_episodes() && state.shape.has_leaders();
-    let is_jump = |it: &&LoggedFault| matches!(it.action, Action::Clock { skew, .. } if skew.offset.0 > 0);
-    let mut jumps = state.fault_log.faults().iter().filter(|it| is_scenario && is_jump(it));
+    let is_jump = |fault: &&LoggedFault| matches!(fault.action, Action::Clock { skew, .. } if skew.offset.0 > 0);
+    let mut jumps = state
+        .fault_log
+        .faults()
+        .iter()
+        .filter(|fault| is_scenario && is_jump(fault));
     jumps.find(|jump| {
         let locks = election_locks(state);
         let elects = |grant: &&Grant| !state.shape.is_single() || locks.iter().any(|lock| lock.key == grant.key());
@@ -34,8 +38,15 @@ pub(crate) fn has_lost_its_server(host: Name, action: &Action, since: Nanos, sta
         return false;
     };
     let is_silenced = |grant: &Grant| {
-        let server = state.grants.witnesses().get(&grant.server).map(|it| it.last.server);
-        let mut renewals = grant.events.iter().filter(|(_, it)| it.change == LockChange::Renewed);
+        let server = state
+            .grants
+            .witnesses()
+            .get(&grant.server)
+            .map(|witness| witness.last.server);
+        let mut renewals = grant
+            .events
+            .iter()
+            .filter(|(_, event)| event.change == LockChange::Renewed);
         match grant.events[0].1.session {
             // Other sessions outlive their connections.
             true => {
@@ -50,7 +61,7 @@ pub(crate) fn has_lost_its_server(host: Name, action: &Action, since: Nanos, sta
     };
     let grants = state.grants.grants().iter();
     let mut own = grants
-        .filter(|it| it.holder == Some(host) && it.closed.is_none())
+        .filter(|grant| grant.holder == Some(host) && grant.closed.is_none())
         .peekable();
     own.peek().is_some() && own.all(|grant| grant.from().time < since && is_silenced(grant))
 }

@@ -52,7 +52,7 @@ fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Fact> 
         let sender = event.sender.filter(|sender| *sender != holder)?;
         let verb = match event.change {
             LockChange::Renewed => "renewed",
-            LockChange::Released if lock.holds.iter().any(|it| grant.was_overwritten_by(it.grant)) => "overwrote",
+            LockChange::Released if lock.holds.iter().any(|hold| grant.was_overwritten_by(hold.grant)) => "overwrote",
             LockChange::Released => "released",
             _ => return None,
         };
@@ -67,7 +67,11 @@ fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Fact> 
 
 fn missing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fact> {
     // The first leader may also create keys that are no locks.
-    let is_lock = is_lock_name(lock.key) || lock.holds.iter().any(|hold| hold.holder.is_some_and(|it| it != holder));
+    let is_lock = is_lock_name(lock.key)
+        || lock
+            .holds
+            .iter()
+            .any(|hold| hold.holder.is_some_and(|other| other != holder));
     let first = grant.events.iter().position(|(_, event)| event.permanent && is_lock)?;
     let key = lock.key;
     let at = grant.events[first].0;
@@ -140,7 +144,7 @@ impl Checker for LockUse {
             for (holder, found) in lock
                 .holds
                 .iter()
-                .filter_map(|it| Some((it.holder, find(lock, it.grant, it.holder?)?)))
+                .filter_map(|hold| Some((hold.holder, find(lock, hold.grant, hold.holder?)?)))
             {
                 total += 1;
                 // The same program makes the same mistake in each reign, and on each server.

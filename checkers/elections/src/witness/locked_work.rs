@@ -130,7 +130,7 @@ impl Trespass<'_> {
             .take_while(|hold| !hold.grant.is_found());
         let own = seen
             .into_iter()
-            .find(|hold| hold.holder.is_none_or(|it| it == self.host))?;
+            .find(|hold| hold.holder.is_none_or(|holder| holder == self.host))?;
         own.grant.end().filter(|_| own.holder.is_some())
     }
 
@@ -195,7 +195,10 @@ impl Trespass<'_> {
             let line = lines.iter().find(|line| line.earliest >= time.max(noticed))?;
             Some((line.earliest, line.at.time))
         };
-        if lines.iter().all(|it| it.is_write && it.earliest <= lines[0].at.time) {
+        if lines
+            .iter()
+            .all(|line| line.is_write && line.earliest <= lines[0].at.time)
+        {
             found.kind = Kind::BriefTrespass;
             found.title = found.title + ", with one late write";
         } else if next(Nanos::ZERO).is_none() {
@@ -227,7 +230,7 @@ fn judge(state: &State) -> Verdict {
     for (host, lines) in &lines {
         for new in lines.iter().filter_map(|line| trespass(*host, line, &locks, state)) {
             let is_same = |old: &&mut Trespass| {
-                old.host == new.host && old.grants.iter().any(|it| it.from() == new.grants[0].from())
+                old.host == new.host && old.grants.iter().any(|grant| grant.from() == new.grants[0].from())
             };
             match found.last_mut().filter(is_same) {
                 Some(old) => old.lines.extend(new.lines),
@@ -249,7 +252,7 @@ fn judge(state: &State) -> Verdict {
     let mut verdict = Verdict::new(
         CHECKER.name,
         summary,
-        found.iter().map(|it| it.describe(state)).collect(),
+        found.iter().map(|trespass| trespass.describe(state)).collect(),
     );
     verdict
         .measurements

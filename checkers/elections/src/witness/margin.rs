@@ -21,7 +21,7 @@ fn of_hold(hold: &Hold, lock: &ElectionLock, lines: &BTreeMap<Name, Vec<&Line>>,
         .grants
         .witnesses()
         .get(&hold.grant.server)
-        .map(|it| it.last.server)
+        .map(|witness| witness.last.server)
     {
         None | Some(LockServer::Redis | LockServer::Postgres | LockServer::MySql | LockServer::MongoDb) => event.age,
         Some(_) => event.age.min(WATCH_DELAY),
@@ -35,7 +35,7 @@ fn of_hold(hold: &Hold, lock: &ElectionLock, lines: &BTreeMap<Name, Vec<&Line>>,
     let others = lock
         .holds
         .iter()
-        .filter(|other| other.holder.is_none_or(|it| it == holder));
+        .filter(|other| other.holder.is_none_or(|other_holder| other_holder == holder));
     let later = others.filter(|other| other.grant.confirmed.time > at.time + NEAR || other.grant.from() > *at);
     let next = later.map(|other| began(other.grant) - NEAR).min().unwrap_or(Nanos::MAX);
     let last = lines.get(&holder)?.iter().rfind(|line| line.acted() < next)?.acted();

@@ -27,7 +27,7 @@ fn quorum(lock: &ElectionLock, shown_by: Name, state: &State) -> usize {
     let has_lock = |server: Name| lock.holds.iter().any(|hold| hold.grant.server == server);
     let may_have_lock = witnesses
         .iter()
-        .filter(|(server, it)| it.contacts.is_empty() || has_lock(**server));
+        .filter(|(server, witness)| witness.contacts.is_empty() || has_lock(**server));
     let may_have_lock = may_have_lock.filter(|(server, _)| state.are_of_one_kind(**server, shown_by));
     match witnesses[&shown_by].is_replicated {
         true => 1,

@@ -37,7 +37,9 @@ fn overstay(reign: &ReignInterval, fault: &LoggedFault, grants: &[&Grant], state
     let host = reign.host;
     let elected = reign.first_evidence;
     let last = reign.definitely_led_until();
-    let own = grants.iter().filter(|grant| grant.holder.is_none_or(|it| it == host));
+    let own = grants
+        .iter()
+        .filter(|grant| grant.holder.is_none_or(|holder| holder == host));
     let promised = own.map(|grant| promised_until(grant, fault.from + NEAR)).max()?;
     let limit = promised.max(fault.from + state.header.failure_timeout() * 3) + NEAR + state.scheduling_delay;
     let until = last.time.min(fault.to);
@@ -63,7 +65,7 @@ fn judge(state: &State) -> Verdict {
     let faults = state.fault_log.faults().iter();
     let mut found = Vec::new();
     let mut stops = faults
-        .filter(|it| matches!(it.action, Action::Kill { .. } | Action::Pause { .. }))
+        .filter(|fault| matches!(fault.action, Action::Kill { .. } | Action::Pause { .. }))
         .peekable();
     let locks = if stops.peek().is_some() {
         election_locks(state)
@@ -82,7 +84,7 @@ fn judge(state: &State) -> Verdict {
             .header
             .hosts
             .iter()
-            .filter(|it| it.is_replica() && is_needed(it.name));
+            .filter(|host| host.is_replica() && is_needed(host.name));
         if servers.all(|server| fault.action.hosts().contains(&server.name)) {
             let reigns = state.beliefs.reigns().iter();
             found.extend(reigns.filter_map(|reign| overstay(reign, fault, &grants, state)));

@@ -147,7 +147,9 @@ fn remove_all(engine: &Engine, resources: Vec<Resource>) -> Result<Vec<String>> 
     };
     let results = splitbrain_host::linux::threads::map_concurrently(&sidecars, remove_one);
     results.into_iter().collect::<Result<()>>()?;
-    let (containers, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|it| it.kind == ResourceKind::Container);
+    let (containers, others): (Vec<_>, Vec<_>) = others
+        .into_iter()
+        .partition(|resource| resource.kind == ResourceKind::Container);
     let results = splitbrain_host::linux::threads::map_concurrently(&containers, remove_one);
     results.into_iter().collect::<Result<()>>()?;
     others.iter().try_for_each(remove_one)?;
@@ -236,7 +238,9 @@ fn list_resources(engine: &Engine, label: &str) -> Result<Vec<Resource>> {
     let networks = networks
         .context("failed to list the networks of the docker engine")?
         .into_iter();
-    found.extend(networks.filter_map(|it| resource(ResourceKind::Network, it.id?, it.name, &it.labels?)));
+    found.extend(
+        networks.filter_map(|network| resource(ResourceKind::Network, network.id?, network.name, &network.labels?)),
+    );
 
     let filters = label_filter(label);
     let volumes = engine.request(async |docker| docker.list_volumes(Some(ListVolumesOptions { filters })).await);
@@ -244,7 +248,14 @@ fn list_resources(engine: &Engine, label: &str) -> Result<Vec<Resource>> {
         .context("failed to list the volumes of the docker engine")?
         .volumes;
     let volumes = volumes.into_iter().flatten();
-    found.extend(volumes.filter_map(|it| resource(ResourceKind::Volume, it.name.clone(), Some(it.name), &it.labels)));
+    found.extend(volumes.filter_map(|volume| {
+        resource(
+            ResourceKind::Volume,
+            volume.name.clone(),
+            Some(volume.name),
+            &volume.labels,
+        )
+    }));
 
     let mut images = image::list_by_label(engine, label, true)?;
     while let Some(at) = images

@@ -8,7 +8,11 @@ use splitbrain_host::backend::LaunchRequest;
 
 /// Returns the password in a command line, or in the variables `NAME=VALUE` of a server.
 fn of_server(command: &[String], variables: &[String]) -> Option<String> {
-    let value = |name: &str| variables.iter().find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+    let value = |name: &str| {
+        variables
+            .iter()
+            .find_map(|variable| variable.strip_prefix(name)?.strip_prefix('='))
+    };
     // A script or a variable can contain the arguments.
     let texts = command
         .iter()
@@ -58,7 +62,7 @@ mod tests {
     fn a_password_is_in_the_arguments_in_a_script_or_in_a_variable() {
         let find = |command: &[&str], variable: &str| {
             super::of_server(
-                &command.iter().map(|it| it.to_string()).collect::<Vec<_>>(),
+                &command.iter().map(|word| word.to_string()).collect::<Vec<_>>(),
                 &[variable.into()],
             )
         };

@@ -63,10 +63,14 @@ impl Fleet {
             .hosts
             .iter()
             .zip(&machines)
-            .filter_map(|(host, it)| Some((host.name, it.power.clone()?)));
+            .filter_map(|(host, machine)| Some((host.name, machine.power.clone()?)));
         let power = Power::new(commands.collect());
         let addresses = Mutex::default();
-        let mut fleet = Fleet::start(config, machines.into_iter().map(|it| Arc::new(it) as _).collect(), None)?;
+        let mut fleet = Fleet::start(
+            config,
+            machines.into_iter().map(|machine| Arc::new(machine) as _).collect(),
+            None,
+        )?;
         fleet.attachment = Some(Attachment { power, addresses });
         // The queue of exits stays open if all machines are off.
         fleet.exits.mark_host_connected();
@@ -93,7 +97,7 @@ impl Fleet {
     }
 
     pub(super) fn send_addresses(&self) -> Result<(), String> {
-        let _turn = self.attachment.as_ref().map(|it| it.addresses.lock());
+        let _turn = self.attachment.as_ref().map(|attachment| attachment.addresses.lock());
         self.send_all(self.hosts.keys().map(|host| (*host, self.peers_command(*host))))
             .map(drop)
     }

@@ -43,7 +43,11 @@ impl Options {
     fn read(destination: &Destination, arguments: &[String]) -> Result<Option<Options>> {
         let account = User::from_uid(Uid::current()).ok().flatten();
         // `ssh` looks in the home of the account, and not in `$HOME`. With `-F`, it skips the file of the system.
-        let is_elsewhere = |file: &PathBuf| account.as_ref().is_none_or(|it| *file != it.dir.join(".ssh/config"));
+        let is_elsewhere = |file: &PathBuf| {
+            account
+                .as_ref()
+                .is_none_or(|account| *file != account.dir.join(".ssh/config"))
+        };
         let file = ssh_dir_file("config")
             .ok()
             .filter(|file| file.is_file() && is_elsewhere(file));
@@ -214,7 +218,7 @@ fn known_hosts(settings: &Ssh, options: &Options) -> Result<KnownHosts> {
         .filter(|file| file.exists());
     let mut files = match (
         &settings.known_hosts,
-        options.first("userknownhostsfile").filter(|it| !is_default(it)),
+        options.first("userknownhostsfile").filter(|files| !is_default(files)),
     ) {
         (Some(file), _) => vec![expand_home(file)?],
         (None, Some(files)) => files.split_whitespace().map(expand_home).collect::<Result<_>>()?,

@@ -47,14 +47,14 @@ fn defaults() -> Value {
         .output();
     let Some(dump) = output
         .ok()
-        .and_then(|it| serde_json::from_slice::<Vec<Value>>(&it.stdout).ok())
+        .and_then(|output| serde_json::from_slice::<Vec<Value>>(&output.stdout).ok())
     else {
         note_once("ansible.cfg does not apply: reading it needs ansible-config 2.14 or later".into());
         return json!({});
     };
     let settings = dump.iter().filter_map(|plugin| plugin["ssh"].as_array()).flatten();
     settings
-        .filter_map(|it| Some((it["name"].as_str()?, it["value"].clone())))
+        .filter_map(|setting| Some((setting["name"].as_str()?, setting["value"].clone())))
         .collect()
 }
 

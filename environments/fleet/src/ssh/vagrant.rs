@@ -99,7 +99,7 @@ impl Machines {
         let all_running = || {
             running
                 .iter()
-                .map(|it| (it.name.clone(), RUNNING.to_string()))
+                .map(|machine| (machine.name.clone(), RUNNING.to_string()))
                 .collect()
         };
         let states = states.unwrap_or_else(all_running);

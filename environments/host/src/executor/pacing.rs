@@ -42,7 +42,11 @@ impl Executor {
         // The processes of a container wait at their gate. One of them may start another one meanwhile.
         let table = &self.process_table;
         let mut adopted = Vec::new();
-        while let Some(new) = table.processes_on(&[host]).into_iter().find(|it| !adopted.contains(it)) {
+        while let Some(new) = table
+            .processes_on(&[host])
+            .into_iter()
+            .find(|process| !adopted.contains(process))
+        {
             table.pacer(host).expect("the pacer was added").adopt(new.1)?;
             adopted.push(new);
         }

@@ -69,7 +69,7 @@ pub fn pivot_to_isolated_root(mounts: &[Mount], hidden: &Path) -> Result<()> {
     for (target, tree) in &trees {
         let is_replaced = || {
             tree.as_ref()
-                .is_some_and(|it| it.metadata().is_ok_and(|file| file.nlink() == 0))
+                .is_some_and(|tree| tree.metadata().is_ok_and(|file| file.nlink() == 0))
         };
         attach(tree.as_ref(), target).with_context(|| match is_replaced() {
             true => format!("{} was replaced during the run: start the run again", target.display()),

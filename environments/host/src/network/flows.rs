@@ -365,7 +365,11 @@ impl FlowFaults {
         for ip in &active.refusing {
             self.ensure_refused(fault, *ip)?;
         }
-        if let Some(failed) = active.redirection.as_ref().map(|it| it.proxy.failed_requests()) {
+        if let Some(failed) = active
+            .redirection
+            .as_ref()
+            .map(|redirection| redirection.proxy.failed_requests())
+        {
             return Ok(match failed {
                 0 => Proof::RULES_WITHOUT_EFFECT.to_string(),
                 _ => format!("{failed} requests have failed"),
@@ -443,11 +447,11 @@ fn reset_clients(redirection: &Redirection) -> io::Result<()> {
     let Redirection {
         peers, port, direct, ..
     } = redirection;
-    let is_affected = |it: &&TcpSocket| {
-        !it.is_accepted
-            && peers.contains(&it.remote.ip())
-            && port.is_none_or(|port| port == it.remote.port())
-            && !direct.iter().any(|older| older.is(it))
+    let is_affected = |socket: &&TcpSocket| {
+        !socket.is_accepted
+            && peers.contains(&socket.remote.ip())
+            && port.is_none_or(|port| port == socket.remote.port())
+            && !direct.iter().any(|older| older.is(socket))
     };
     sockets::established()?
         .iter()

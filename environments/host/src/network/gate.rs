@@ -193,18 +193,18 @@ impl Keeper {
 
     fn route(&mut self, id: u32, packet: &[u8]) -> io::Result<()> {
         let segment = Segment::parse(packet);
-        let has_data = segment.is_some_and(|it| !it.payload.is_empty());
-        let closes = segment.is_some_and(|it| it.is_last() || it.is_reset());
-        let opens = segment.is_some_and(|it| it.is_first());
-        if let Some(segment) = segment.filter(|it| has_data && self.peers.contains(&it.to.ip())) {
+        let has_data = segment.is_some_and(|segment| !segment.payload.is_empty());
+        let closes = segment.is_some_and(|segment| segment.is_last() || segment.is_reset());
+        let opens = segment.is_some_and(|segment| segment.is_first());
+        if let Some(segment) = segment.filter(|segment| has_data && self.peers.contains(&segment.to.ip())) {
             // The tap also gets the packets that are dropped. It would otherwise date their writes after the fault.
             let wanted = (self.stage == Stage::Armed).then_some((self.fault, &self.interception));
             if self.tap.offer(packet, wanted) {
                 self.spring((segment.from, segment.to))?;
             }
         }
-        let is_of_client = |ends: Ends| segment.is_some_and(|it| (it.from, it.to) == ends);
-        let is_of_server = |ends: Ends| segment.is_some_and(|it| (it.to, it.from) == ends);
+        let is_of_client = |ends: Ends| segment.is_some_and(|segment| (segment.from, segment.to) == ends);
+        let is_of_server = |ends: Ends| segment.is_some_and(|segment| (segment.to, segment.from) == ends);
         let verdict = match self.stage {
             Stage::HoldsRequest(ends) if is_of_client(ends) && (has_data || closes) => None,
             // While an earlier answer lacks its acknowledgement, TCP would keep back the answer to the request.

@@ -126,7 +126,10 @@ impl ProcessTable {
     pub(crate) fn add_pacer(&mut self, host: Name, pacer: Pacer) {
         let pid = pacer.pid().as_raw();
         let all = tree::all_processes().unwrap_or_default();
-        let children = all.iter().filter(|it| it.parent == pid).map(|it| it.pid);
+        let children = all
+            .iter()
+            .filter(|process| process.parent == pid)
+            .map(|process| process.pid);
         self.spared.extend(children.chain([pid]));
         self.pacers.insert(host, pacer);
     }

@@ -27,7 +27,7 @@ pub(super) fn terminate(
     let is_traced = members
         .running
         .iter()
-        .any(|it| it.pid == pid && !it.stopped && members.pacer(it.host).is_some());
+        .any(|process| process.pid == pid && !process.stopped && members.pacer(process.host).is_some());
     let awaits_report =
         || is_traced && threads(pid).0 > 0 && !reported(pid, WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT);
     while has_proc && (threads(pid).1 > 0 || awaits_report()) && Instant::now() < deadline {

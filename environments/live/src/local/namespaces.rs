@@ -109,7 +109,8 @@ fn identity(map: &str) -> Option<String> {
     map.lines()
         .map(|line| {
             let mut fields = line.split_whitespace();
-            let (first, _, count) = (fields.next()?, fields.next()?, fields.next()?);
+            let first = fields.next()?;
+            let count = fields.nth(1)?;
             Some(format!("{first} {first} {count}\n"))
         })
         .collect()

@@ -28,7 +28,11 @@ pub(super) struct Answer {
 impl Answer {
     /// Returns `true` if the plan has a signal, and would have a verdict in a run without faults.
     pub fn is_complete(&self) -> bool {
-        self.times.is_some() && self.verdict.as_ref().is_none_or(|it| it.validity != Validity::Unknown)
+        self.times.is_some()
+            && self
+                .verdict
+                .as_ref()
+                .is_none_or(|verdict| verdict.validity != Validity::Unknown)
     }
 }
 
@@ -51,31 +55,35 @@ fn key(line: &str) -> &str {
 
 impl Answers {
     pub fn new(discovery: &Discovery, draft: &Plan, file: PathBuf) -> Answers {
-        let answer = |pick, it: &Discovery| Answer {
+        let answer = |pick, discovery: &Discovery| Answer {
             pick,
-            plan: it.plan_text(draft, file.parent().unwrap_or(Path::new(""))),
-            signal: it.signal_text(draft),
-            times: it
+            plan: discovery.plan_text(draft, file.parent().unwrap_or(Path::new(""))),
+            signal: discovery.signal_text(draft),
+            times: discovery
                 .has_signal()
-                .then(|| format!("{} {}", it.failovers(), it.duration(draft))),
-            bug: it.bug().map(|(what, arguments)| (what.into(), arguments.into())),
-            verdict: it.verdict().cloned(),
+                .then(|| format!("{} {}", discovery.failovers(), discovery.duration(draft))),
+            bug: discovery.bug().map(|(what, arguments)| (what.into(), arguments.into())),
+            verdict: discovery.verdict().cloned(),
         };
         let all: Vec<_> = discovery
             .answers()
             .iter()
-            .map(|(pick, it)| answer(Some(*pick), it))
+            .map(|(pick, variant)| answer(Some(*pick), variant))
             .collect();
         let mut proposed = answer(None, discovery);
-        let keys = |it: &Answer| {
-            it.signal
+        let keys = |answer: &Answer| {
+            answer
+                .signal
                 .lines()
                 .filter(|line| !line.starts_with('#'))
                 .into_iter()
                 .collect::<Vec<_>>()
                 .concat()
         };
-        proposed.pick = all.iter().find(|it| keys(it) == keys(&proposed)).and_then(|it| it.pick);
+        proposed.pick = all
+            .iter()
+            .find(|answer| keys(answer) == keys(&proposed))
+            .and_then(|answer| answer.pick);
         let question = discovery.question().clone();
         Answers {
             file,
@@ -86,7 +94,10 @@ impl Answers {
     }
 
     fn plans_mut(&mut self) -> impl Iterator<Item = &mut String> {
-        self.all.iter_mut().chain([&mut self.proposed]).map(|it| &mut it.plan)
+        self.all
+            .iter_mut()
+            .chain([&mut self.proposed])
+            .map(|answer| &mut answer.plan)
     }
 
     pub fn save(&self, store: &Path, draft: &Plan) -> std::io::Result<()> {
@@ -120,13 +131,16 @@ impl Answers {
 
     /// Returns `true` if `init` has written this text, so that no edit is lost with it.
     pub fn has_plan(&self, text: &str) -> bool {
-        self.all.iter().chain([&self.proposed]).any(|it| it.plan == text)
+        self.all
+            .iter()
+            .chain([&self.proposed])
+            .any(|answer| answer.plan == text)
     }
 
     /// Returns the answer for a choice, with this value or with the proposed one.
     pub fn find(&self, choice: usize, value: Option<usize>) -> Result<&Answer, Failure> {
         let choices = &self.question.choices;
-        let Some(own) = choices.iter().find(|it| it.number == choice) else {
+        let Some(own) = choices.iter().find(|offered| offered.number == choice) else {
             return Err(Failure::usage_error(match choices.len() {
                 0 => "the last `splitbrain init` had no choices: run it again with --work, --job or --elected".into(),
                 last => format!("there is no choice {choice}: give --pick a number from 1 to {last}"),
@@ -134,7 +148,10 @@ impl Answers {
         };
         let value = value.unwrap_or(own.value);
         let last = own.values.len();
-        let found = self.all.iter().find(|it| it.pick == Some(Pick { choice, value }));
+        let found = self
+            .all
+            .iter()
+            .find(|answer| answer.pick == Some(Pick { choice, value }));
         let remedy = format!("give --value a number from 0 to {last}");
         found.ok_or_else(|| Failure::usage_error(format!("choice {choice} has no value {value}: {remedy}")))
     }

@@ -39,8 +39,10 @@ mod tests {
                 &format!("deploy.candidate = {{ command = 'a', env = {{ {env} }} }}"),
             )
         };
-        assert!(of("API_KEY = 'madeup'").is_some_and(|it| it.contains("API_KEY") && !it.contains("madeup")));
-        assert!(of("DB = 'postgres://app:madeup@s1/shop'").is_some_and(|it| it.contains(".gitignore")));
+        assert!(
+            of("API_KEY = 'madeup'").is_some_and(|warning| warning.contains("API_KEY") && !warning.contains("madeup"))
+        );
+        assert!(of("DB = 'postgres://app:madeup@s1/shop'").is_some_and(|warning| warning.contains(".gitignore")));
         assert_eq!(of("API_KEY = '<secret>', DB = 'postgres://app@s1:5432/shop'"), None);
     }
 }

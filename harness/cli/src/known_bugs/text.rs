@@ -14,16 +14,21 @@ fn kind(entry: &Entry) -> String {
 
 pub fn format_list(entries: &[&Entry]) -> String {
     let row = |entry: &&Entry| {
-        let fixed = entry.fixed.as_ref().map_or(String::new(), |it| it.version.clone());
+        let fixed = entry
+            .fixed
+            .as_ref()
+            .map_or(String::new(), |fixed| fixed.version.clone());
         vec![entry.name.clone(), kind(entry), entry.affected.version.clone(), fixed]
     };
     format_terminal_table(&["entry", "kind", "affected", "fixed"], entries.iter().map(row))
 }
 
 pub fn format_entry(entry: &Entry) -> String {
-    let version = |it: &Version| {
-        let rate = it.rate.map(|rate| format!("; the problem occurred in {rate} runs"));
-        format!("{} ({}){}", it.version, it.system, rate.unwrap_or_default())
+    let version = |version: &Version| {
+        let rate = version
+            .rate
+            .map(|rate| format!("; the problem occurred in {rate} runs"));
+        format!("{} ({}){}", version.version, version.system, rate.unwrap_or_default())
     };
     let fields = [
         ("affected", Some(version(&entry.affected))),
@@ -34,7 +39,10 @@ pub fn format_entry(entry: &Entry) -> String {
         ("source", entry.source.clone()),
         ("report", entry.report.clone()),
     ];
-    let signatures = entry.signatures.iter().map(|it| ("anomaly", Some(signature(it))));
+    let signatures = entry
+        .signatures
+        .iter()
+        .map(|expected| ("anomaly", Some(signature(expected))));
     let line = |(name, text): (&str, Option<String>)| Some(format!("{name}: {}\n", text?.replace('\n', " ")));
     let lines: String = fields.into_iter().chain(signatures).filter_map(line).collect();
     let text = format!("{} ({}): {}\n\n{lines}", entry.name, kind(entry), entry.title);
@@ -57,8 +65,14 @@ fn signature(signature: &Signature) -> String {
         Some(format!("{} {severity}", signature.checker)),
         signature.lasting.map(|time| format!("for at least {time}")),
         (!faults.is_empty()).then(|| format!("after {faults}")),
-        signature.text.as_ref().map(|it| format!("with the text '{}'", it.0)),
-        signature.log.as_ref().map(|it| format!("with the log line '{}'", it.0)),
+        signature
+            .text
+            .as_ref()
+            .map(|pattern| format!("with the text '{}'", pattern.0)),
+        signature
+            .log
+            .as_ref()
+            .map(|pattern| format!("with the log line '{}'", pattern.0)),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -82,14 +96,14 @@ fn counts(runs: &VersionRuns) -> String {
     ];
     let others = others
         .iter()
-        .filter(|it| it.0 > 0)
+        .filter(|count| count.0 > 0)
         .map(|(n, what)| format!("; {what}: {n}"));
     format!("{} of {}{}", runs.rate.hits, runs.rate.runs, others.collect::<String>())
 }
 
 pub fn summarize_reproduction(result: &Reproduction) -> String {
     let parts: Vec<_> = versions(result)
-        .map(|it| format!("{}: {}", it.version, counts(it)))
+        .map(|runs| format!("{}: {}", runs.version, counts(runs)))
         .collect();
     format!("{} ({})", result_name(result.result), parts.join(", "))
 }
@@ -136,20 +150,20 @@ pub fn summarize_search(search: &BlindSearch) -> String {
 }
 
 pub fn format_searches(searches: &[BlindSearch]) -> String {
-    let row = |it: &BlindSearch| {
+    let row = |search: &BlindSearch| {
         vec![
-            it.entry.clone(),
-            if it.set_aside { "yes" } else { "" }.to_string(),
-            summarize_search(it),
-            it.runs.to_string(),
-            it.rejected.len().to_string(),
-            it.found.clone().unwrap_or_default(),
+            search.entry.clone(),
+            if search.set_aside { "yes" } else { "" }.to_string(),
+            summarize_search(search),
+            search.runs.to_string(),
+            search.rejected.len().to_string(),
+            search.found.clone().unwrap_or_default(),
         ]
     };
     let head = ["entry", "held out", "result", "runs", "rejected", "anomaly"];
     let lines = searches
         .iter()
-        .map(|it| notes(&it.entry, it.run.as_ref(), it.failure.as_ref()));
+        .map(|search| notes(&search.entry, search.run.as_ref(), search.failure.as_ref()));
     let table = format_terminal_table(&head, searches.iter().map(row));
     format!("\n{table}{}", lines.collect::<String>())
 }

@@ -156,7 +156,8 @@ fn details(system: &dyn System) -> String {
 fn track_record() -> String {
     let corpus = Corpus::embedded().unwrap();
     let of_kind = |kind| corpus.entries().iter().filter(move |entry| entry.kind == kind);
-    let version = |it: &Version| it.version.clone() + &it.rate.map_or(String::new(), |rate| format!(": {rate}"));
+    let version =
+        |version: &Version| version.version.clone() + &version.rate.map_or(String::new(), |rate| format!(": {rate}"));
     let bug = |entry: &Entry| {
         let mark = if entry.is_set_aside() { " (held out)" } else { "" };
         vec![

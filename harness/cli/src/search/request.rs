@@ -93,7 +93,7 @@ fn scorecard_options(flags: &RunArgs, rows: &RowFlags, words: &[OsString]) -> Re
     card.selected = rows.scenario.map(|names| names.iter().map(fold).collect());
     card.scenarios = Scenarios::read(&rows.folders.folders)?;
     card.rounds = rows.rounds;
-    card.command = scorecard::run_command(words.iter().skip(1).map(|it| it.to_string_lossy().into_owned()));
+    card.command = scorecard::run_command(words.iter().skip(1).map(|word| word.to_string_lossy().into_owned()));
     if !flags.names_subject() {
         // The hint `test --failed` would otherwise select the default plan.
         card.command += &format!(" --system {}", DEFAULT_PROTOCOL.name());

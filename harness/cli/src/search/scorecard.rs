@@ -127,7 +127,7 @@ pub fn aligned(result: &str, scenario: &str, details: &str) -> String {
 
 /// Formats the last line of `test`. It counts what the user should fix apart from what no lease can prevent.
 pub fn format_verdict(card: &Scorecard, exit_code: u8) -> String {
-    let of_kind = |kind| card.causes.iter().filter(|it| it.kind == kind).count();
+    let of_kind = |kind| card.causes.iter().filter(|cause| cause.kind == kind).count();
     let unknown = card
         .rows
         .iter()
@@ -163,7 +163,7 @@ pub fn format_verdict(card: &Scorecard, exit_code: u8) -> String {
         INTERRUPTED => ("? interrupted", "no finding so far"),
         _ => ("✗ error", "a run has failed"),
     };
-    let counts = Some(parts.join(", ")).filter(|it| !it.is_empty());
+    let counts = Some(parts.join(", ")).filter(|text| !text.is_empty());
     line(&format!("{word}: {}", counts.as_deref().unwrap_or(otherwise)))
 }
 
@@ -196,9 +196,11 @@ pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path, i
     for (index, cause) in card.causes.iter().enumerate() {
         let is_main = index == 0 || (index < MAX_CAUSES && cause.kind == CauseKind::Mistake);
         let mut cause = cause.clone();
-        cause
-            .sequence
-            .take_if(|own| card.causes[..index].iter().any(|it| it.sequence.as_ref() == Some(own)));
+        cause.sequence.take_if(|own| {
+            card.causes[..index]
+                .iter()
+                .any(|cause| cause.sequence.as_ref() == Some(own))
+        });
         text += &format_cause(card, &cause, is_verbose || is_main);
     }
     for (index, doubt) in card.doubts.iter().enumerate() {
@@ -220,11 +222,11 @@ pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path, i
         format_undecided(card, failure, is_verbose),
         line(&card.summary())
     );
-    let has_trials = |grid: &&StepGrid| grid.trials.iter().any(|it| it.result != RowResult::NotRun);
+    let has_trials = |grid: &&StepGrid| grid.trials.iter().any(|trial| trial.result != RowResult::NotRun);
     let steps = card
         .steps
         .iter()
-        .filter(|it| card.ended_early.is_none() || has_trials(it));
+        .filter(|step| card.ended_early.is_none() || has_trials(step));
     text.extend(steps.map(|grid| line(&format!("steps: {}", grid.summary()))));
     text += &format_legend(card, is_verbose);
     text.extend(card.coverage().map(|coverage| line(&format!("covered {coverage}"))));
@@ -272,7 +274,10 @@ fn format_cause(card: &Scorecard, cause: &Diagnosis, is_whole: bool) -> String {
     }
     let worst = rows.iter().max_by_key(|row| (row.fails, row.seen()));
     let with_promise = |row: &&Row| {
-        let promise = row.anomalies.iter().find_map(|it| it.strip_suffix(row.seen().name()));
+        let promise = row
+            .anomalies
+            .iter()
+            .find_map(|anomaly| anomaly.strip_suffix(row.seen().name()));
         format!("{}{}", promise.unwrap_or_default(), row.verdict())
     };
     let verdict = worst.map(with_promise).unwrap_or_default();
@@ -311,7 +316,7 @@ fn format_rows(card: &Scorecard) -> String {
             .map(|(column, _)| cells[*column].1.clone())
             .collect::<Vec<_>>()
     });
-    let mut notable: Vec<_> = card.rows.iter().filter(|it| it.seen() > RowResult::Unknown).collect();
+    let mut notable: Vec<_> = card.rows.iter().filter(|row| row.seen() > RowResult::Unknown).collect();
     notable.retain(|row| !row.summary.is_empty());
     notable.sort_by_key(|row| (row.fails, row.is_fault_free, row.result));
     let details: String = notable

@@ -75,19 +75,19 @@ pub fn format_test(search: &ScoredSearch, card: &Scorecard, style: &Style) -> St
 /// Formats the findings that only runs of several rows have shown.
 fn format_other_findings(search: &ScoredSearch, card: &Scorecard) -> String {
     let others = card.other_failures.iter().chain(&card.other_unconfirmed);
-    let others = others.map(|it| {
+    let others = others.map(|other| {
         let found = search
             .outcome
             .findings
             .iter()
-            .find(|own| it.ends_with(&own.group.title));
-        let report = found.and_then(|it| {
+            .find(|own| other.ends_with(&own.group.title));
+        let report = found.and_then(|finding| {
             Some(format!(
                 "  report: {}\n",
-                it.run.as_ref()?.join("report.html").display()
+                finding.run.as_ref()?.join("report.html").display()
             ))
         });
-        let text = format!("in a run of several rows: {}", show_hidden_chars(it));
+        let text = format!("in a run of several rows: {}", show_hidden_chars(other));
         wrap(&text, terminal_width()) + "\n" + &report.unwrap_or_default()
     });
     others.collect()
@@ -132,7 +132,7 @@ pub fn format_shrunk(
     let text = match outcome
         .findings
         .iter()
-        .any(|it| it.follows.is_none() && it.minimal.is_none())
+        .any(|finding| finding.follows.is_none() && finding.minimal.is_none())
     {
         true => text + "\nnot all findings were shrunk: use their commands above, or a longer --shrink-time\n",
         false => text,
@@ -179,10 +179,11 @@ fn format_outcome(
     }
     let mut findings: Vec<_> = outcome.findings.iter().filter(|finding| is_shown(finding)).collect();
     findings.sort_by_key(|finding| finding.group.kind.severity);
-    findings.retain(|it| it.minimal.is_some() || it.run.as_ref().is_none_or(|run| !omitted.contains(&run)));
+    findings
+        .retain(|finding| finding.minimal.is_some() || finding.run.as_ref().is_none_or(|run| !omitted.contains(&run)));
     text.extend(findings.iter().map(|finding| format_finding(outcome, finding, style)));
     for Doubt { kind, title, run } in &outcome.doubts {
-        text += &match unconfirmed.iter().find(|it| it.kind == *kind) {
+        text += &match unconfirmed.iter().find(|unconfirmed| unconfirmed.kind == *kind) {
             Some(found) => format!("\n{}\n", wrap(&show_hidden_chars(&found.to_string()), terminal_width())),
             None => {
                 format!("\nnot counted: {kind} at speed or on an overloaded machine, which did not repeat\n{title}\n")
@@ -248,7 +249,10 @@ fn conclusion(outcome: &SearchOutcome, unconfirmed: &[Unconfirmed], title: &str)
             .count()
     };
     let kinds = |severity, what| {
-        let open = unconfirmed.iter().filter(|it| it.kind.severity == severity).count() as u64;
+        let open = unconfirmed
+            .iter()
+            .filter(|unconfirmed| unconfirmed.kind.severity == severity)
+            .count() as u64;
         let proven = plural(count(severity) as u64, "kind", "kinds");
         match (count(severity), open) {
             (0, 0) => format!("no {what}"),

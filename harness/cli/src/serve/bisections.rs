@@ -18,9 +18,9 @@ fn subject(bisection: &Bisection) -> String {
 
 /// Shows the newest bisections that match `filter`. Only its fields `system`, `checker` and `since` are used.
 pub(crate) fn list(store: &Path, filter: &RunFilter) -> Markup {
-    let accepts = |it: &Stored<Bisection>| {
-        let checker = it.anomaly.as_ref().map_or("", |anomaly| &anomaly.checker);
-        ["", &it.system, &it.name, &subject(it)].contains(&filter.system.as_str())
+    let accepts = |bisection: &Stored<Bisection>| {
+        let checker = bisection.anomaly.as_ref().map_or("", |anomaly| &anomaly.checker);
+        ["", &bisection.system, &bisection.name, &subject(bisection)].contains(&filter.system.as_str())
             && ["", checker].contains(&filter.checker.as_str())
     };
     let all = Stored::newest(store, BISECTIONS_FOLDER, &filter.since);
@@ -45,11 +45,11 @@ fn section(started: &str, bisection: &Bisection) -> Markup {
         p {
             (started) " UTC. "
             @match &bisection.anomaly {
-                Some(it) => { "Anomaly: " (severity_name(it.severity)) " of " (truncate_text(&it.checker, 200)) "." }
+                Some(anomaly) => { "Anomaly: " (severity_name(anomaly.severity)) " of " (truncate_text(&anomaly.checker, 200)) "." }
                 None => { "No tested version has shown an anomaly." }
             }
-            @if let Some(it) = &bisection.introduced { (change("bad", &it.bad, it)) }
-            @if let Some(it) = &bisection.fixed { (change("good", &it.good, it)) }
+            @if let Some(introduced) = &bisection.introduced { (change("bad", &introduced.bad, introduced)) }
+            @if let Some(fixed) = &bisection.fixed { (change("good", &fixed.good, fixed)) }
             @if bisection.interrupted { " The bisection was interrupted." }
         }
         @if has_good {

@@ -127,7 +127,7 @@ pub(crate) fn page(search: &Search) -> Markup {
             @let FindingGroup { kind, title, runs, .. } = &finding.group;
             @let follows = |other: &&StoredFinding| other.follows.as_ref().is_some_and(|c| c.checker == kind.checker);
             @let folded = search.outcome.findings.iter().filter(follows);
-            @let folded: Vec<_> = folded.map(|it| &*it.group.kind.checker).collect();
+            @let folded: Vec<_> = folded.map(|finding| &*finding.group.kind.checker).collect();
             article class={ "card anomaly " (severity_name(kind.severity)) } {
                 h3 { (truncate_text(title, 300)) }
                 p { (describe(finding)) ". Seen in " (plural(*runs, "run", "runs")) "." }

@@ -52,7 +52,11 @@ pub(crate) fn list(store: &Path, filter: &RunFilter) -> Markup {
     let accepts = |sweep: &Sweep| {
         let names = ["", &sweep.system, &sweep.name, &sweep.system_label(), &sweep.subject()];
         names.contains(&filter.system.as_str())
-            && (filter.checker.is_empty() || sweep.findings.iter().any(|it| it.kind.checker == filter.checker))
+            && (filter.checker.is_empty()
+                || sweep
+                    .findings
+                    .iter()
+                    .any(|finding| finding.kind.checker == filter.checker))
     };
     let sweeps = Stored::newest(store, SWEEPS_FOLDER, &filter.since);
     let rows = html! {

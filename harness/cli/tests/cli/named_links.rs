@@ -86,7 +86,12 @@ fn the_words_leader_and_standby_select_hosts_when_the_fault_starts() {
             .collect();
         let leader = actions[0].hosts()[0];
         let standbys = actions[1].hosts();
-        assert!(standbys.len() == 2 && standbys.iter().all(|it| *it != leader && it.as_str().starts_with('c')));
+        assert!(
+            standbys.len() == 2
+                && standbys
+                    .iter()
+                    .all(|standby| *standby != leader && standby.as_str().starts_with('c'))
+        );
         let [first, second] = [3, 4].map(|index| actions[index].cut_links().unwrap().to_vec()[0]);
         assert_eq!((first.src, second.dst.as_str()), (leader, "s1"));
         assert!(

@@ -36,7 +36,7 @@ pub static RESULTS: LazyLock<BTreeMap<String, Value>> = LazyLock::new(|| {
         let threads: Vec<_> = parts
             .map(|part| scope.spawn(move || part.iter().map(check).collect::<Vec<_>>()))
             .collect();
-        threads.into_iter().flat_map(|it| it.join().unwrap()).collect()
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     })
 });
 
@@ -122,8 +122,8 @@ fn each_history_has_its_accepted_result() {
         file += &format!("{name}{SEPARATOR}{}\n{notes}\n", new.join(SEPARATOR));
         let only_in = |own: &[&str], other: &[&str], sign: char| {
             own.iter()
-                .filter(|it| !other.contains(it))
-                .map(|it| format!("  {sign} {it}\n"))
+                .filter(|line| !other.contains(line))
+                .map(|line| format!("  {sign} {line}\n"))
                 .collect::<String>()
         };
         if old != new {

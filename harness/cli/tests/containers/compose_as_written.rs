@@ -25,8 +25,9 @@ fn nothing_is_left(control: u32) -> Result<(), String> {
     let all = ["container", "network", "volume", "image"]
         .into_iter()
         .flat_map(of_kind);
-    let is_own =
-        |(kind, id): &(&str, String)| try_sh("docker", &[kind, "inspect", id]).is_some_and(|it| it.contains(&mark));
+    let is_own = |(kind, id): &(&str, String)| {
+        try_sh("docker", &[kind, "inspect", id]).is_some_and(|output| output.contains(&mark))
+    };
     let left: Vec<_> = all.filter(is_own).collect();
     if left.is_empty() {
         Ok(())
@@ -161,7 +162,7 @@ fn a_project_is_resolved_and_started_as_by_compose_and_needs_no_image_for_sideca
     let exits = |is_crash| {
         count(
             &history.events,
-            |it| matches!(it.body, Body::Exited { crash, .. } if crash == is_crash),
+            |event| matches!(event.body, Body::Exited { crash, .. } if crash == is_crash),
         )
     };
     assert_eq!((exits(false), exits(true)), (1, 0));

@@ -214,7 +214,7 @@ fn the_example_loses_writes_and_proves_each_fault(cluster: &Cluster) {
         (FaultKind::Pause, "frozen patroni.service"),
     ] {
         assert!(
-            verified.iter().any(|it| it.0 == kind && it.1.contains(proof)),
+            verified.iter().any(|found| found.0 == kind && found.1.contains(proof)),
             "{verified:?}"
         );
     }

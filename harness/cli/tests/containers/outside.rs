@@ -30,7 +30,7 @@ fn run(file: (&str, &str), keys: &str, flags: &str) -> Ran {
     assert!(
         shop::writes(&bench)
             .iter()
-            .any(|it| it.accepted_job().is_some_and(|job| job.ends_with("-1")))
+            .any(|write| write.accepted_job().is_some_and(|job| job.ends_with("-1")))
     );
     ran
 }

@@ -50,8 +50,8 @@ fn assert_proven(signal: &str, claims: bool, checkers: &[&str]) {
         .history("candidate")
         .events
         .into_iter()
-        .filter(|it| (20.0..32.0).contains(&it.time.as_secs_f64()));
-    let requests = fault_free.filter(|it| it.kind == Kind::Invoke && matches!(it.body, Body::Observe { .. }));
+        .filter(|event| (20.0..32.0).contains(&event.time.as_secs_f64()));
+    let requests = fault_free.filter(|event| event.kind == Kind::Invoke && matches!(event.body, Body::Observe { .. }));
     assert!(requests.count() < 30, "{plan}");
 }
 

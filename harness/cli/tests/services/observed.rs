@@ -216,7 +216,7 @@ fn state_that_outlives_its_program_is_observed_during_a_kill() {
         let heal = history.events.iter().find(|event| matches!(event.body, Body::Heal(_)));
         let verdicts = bench.verdicts("candidate");
         let overlaps = verdict(&verdicts, "exclusion")["anomalies"].as_array().cloned();
-        let begins_in_kill = |it: &serde_json::Value| it["from"].as_u64().unwrap() < heal.unwrap().time.0;
+        let begins_in_kill = |overlap: &serde_json::Value| overlap["from"].as_u64().unwrap() < heal.unwrap().time.0;
         overlaps.unwrap_or_default().iter().any(begins_in_kill)
     };
     std::thread::scope(|scope| {

@@ -58,9 +58,15 @@ fn a_key_counts_once_among_all_replicas_and_a_new_key_counts_again() {
     let bench = Bench::new();
     charge(&bench, "str(order)", "", KEYS).exits(0);
     let writes = shop::writes(&bench);
-    let first = writes.iter().filter(|it| it.job.as_deref() == Some("0"));
-    assert!(first.map(|it| it.outcome).collect::<BTreeSet<_>>() == [WriteOutcome::Ok, WriteOutcome::Fail].into());
-    assert_eq!(writes.iter().filter(|it| it.kind == "MAIL mail.shop.test").count(), 4);
+    let first = writes.iter().filter(|write| write.job.as_deref() == Some("0"));
+    assert!(first.map(|write| write.outcome).collect::<BTreeSet<_>>() == [WriteOutcome::Ok, WriteOutcome::Fail].into());
+    assert_eq!(
+        writes
+            .iter()
+            .filter(|write| write.kind == "MAIL mail.shop.test")
+            .count(),
+        4
+    );
     charge(&bench, "str(uuid.uuid4())", "", KEYS).exits(1);
 }
 
@@ -78,11 +84,11 @@ fn the_retry_after_a_lost_answer_changes_nothing() {
     )
     .exits(0);
     let writes = shop::writes(&bench);
-    let lost = writes.iter().find(|it| it.unacknowledged).unwrap();
+    let lost = writes.iter().find(|write| write.unacknowledged).unwrap();
     assert!(
         writes
             .iter()
-            .any(|it| it.job == lost.job && it.outcome == WriteOutcome::Fail)
+            .any(|write| write.job == lost.job && write.outcome == WriteOutcome::Fail)
     );
 }
 
@@ -103,7 +109,7 @@ while not time.sleep(0.1):
     let bench = Bench::new();
     let own = "\nenv.PYTHONPATH = 'lib'";
     run_with(&bench, ("a.py", source), command, "", KEYS, own).exits(0);
-    assert!(shop::writes(&bench).iter().any(|it| it.is_accepted()));
+    assert!(shop::writes(&bench).iter().any(|write| write.is_accepted()));
 }
 
 #[test]
@@ -134,7 +140,10 @@ fn node_and_java_trust_the_stand_in() {
     for (file, command) in [(("a.js", node), "node a.js"), (("A.java", java), "java A.java")] {
         let bench = Bench::new();
         run(&bench, file, command, "", KEYS).exits(0);
-        assert!(shop::writes(&bench).iter().any(|it| it.is_accepted()), "{command}");
+        assert!(
+            shop::writes(&bench).iter().any(|write| write.is_accepted()),
+            "{command}"
+        );
     }
 }
 
@@ -160,7 +169,7 @@ while not time.sleep(0.2):
     assert!(plan.contains("\noutside = [\"pay.test\"]"), "{plan}");
     assert!(
         plan.lines()
-            .any(|it| it.starts_with("writes") && it.contains("charges")),
+            .any(|line| line.starts_with("writes") && line.contains("charges")),
         "{plan}"
     );
 }

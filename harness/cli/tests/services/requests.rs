@@ -64,7 +64,10 @@ fn redis_refuses_writes_and_serves_reads() {
 fn a_client_that_waits_for_a_reply_sees_the_healing() {
     let ask = "redis-cli -h s1 set k v | grep READONLY && redis-cli -h s1 subscribe news >/dev/null 2>&1; echo WORKS";
     let answers = answers("servers = 'redis'", "answer = 'read-only'", ask);
-    assert!(answers.iter().any(|it| it.starts_with("READONLY")), "{answers:?}");
+    assert!(
+        answers.iter().any(|answer| answer.starts_with("READONLY")),
+        "{answers:?}"
+    );
     assert_eq!(answers.last().unwrap(), "WORKS");
 }
 
@@ -82,7 +85,7 @@ except OSError: pass
 __import__('time').sleep(0.3); spared.send(b'x'); print('spared')";
     let ask = format!("redis-cli -h s1 set k v | grep -q READONLY && /usr/bin/python3 -c \"{bystander}\"; echo WORKS");
     let answers = answers("servers = 'redis'", "answer = 'read-only'", &ask);
-    assert!(answers.iter().any(|it| it == "spared WORKS"), "{answers:?}");
+    assert!(answers.iter().any(|answer| answer == "spared WORKS"), "{answers:?}");
 }
 
 #[test]

@@ -268,7 +268,7 @@ fn a_clean_takeover_ends_the_fault_and_only_the_involved_candidates_take_turns()
     assert_eq!(
         events
             .iter()
-            .filter(|it| matches!(it.body, Body::Standby { .. }))
+            .filter(|event| matches!(event.body, Body::Standby { .. }))
             .count(),
         2
     );

@@ -38,7 +38,7 @@ fn a_row_cuts_the_leader_from_its_lock_alone() {
         let mut own = events
             .iter()
             .map(|event| &event.body)
-            .filter(|it| it.0.as_str() == server);
+            .filter(|body| body.0.as_str() == server);
         assert!(
             own.any(|body| matches!(body, Body::Witness(_, report) if report.contact)),
             "{server}"

@@ -48,7 +48,10 @@ fn a_fault_waits_for_a_job_at_real_speed() {
     fs::write(bench.dir.path().join("jobs.sh"), jobs).unwrap();
     bench.run("run plan.toml --seed 1 --speed 10").exits(0);
     let events = bench.history("candidate").events;
-    let fault = events.iter().position(|it| matches!(it.body, Body::Fault(_))).unwrap();
+    let fault = events
+        .iter()
+        .position(|event| matches!(event.body, Body::Fault(_)))
+        .unwrap();
     let speeds: Vec<_> = events[..fault]
         .iter()
         .filter_map(|event| match &event.body {

@@ -32,7 +32,7 @@ fn a_correct_lease_survives_each_disturbance() {
     let card = scorecard("correct", "--fail-on hazard", 0);
     let trials = card["steps"]["trials"].as_array().unwrap();
     assert!(
-        trials.len() >= 10 && trials.iter().all(|it| it["result"] == "survived"),
+        trials.len() >= 10 && trials.iter().all(|trial| trial["result"] == "survived"),
         "{trials:#?}"
     );
 }

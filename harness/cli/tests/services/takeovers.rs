@@ -74,7 +74,7 @@ fn a_deployment_waits_for_each_exit_and_no_longer() {
     assert!(
         events
             .iter()
-            .any(|it| matches!(&it.body, Body::Deposed { why, .. } if why.contains("drained")))
+            .any(|event| matches!(&event.body, Body::Deposed { why, .. } if why.contains("drained")))
     );
     assert!(events.last().unwrap().time < Nanos::secs(600));
 }

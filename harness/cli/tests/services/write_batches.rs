@@ -81,14 +81,22 @@ fn compare(server: &str, client: &str, ways: &[(&str, &str)]) {
     for (way, expected) in ways {
         let mut letters = String::new();
         for job in [1, 2, 3].map(|number| format!("job-{way}-{number}")) {
-            let outcomes: Vec<_> = writes.iter().filter(|it| it.0 == job).map(|it| it.1).collect();
-            let count = |outcome| outcomes.iter().filter(|it| **it == outcome).count();
+            let outcomes: Vec<_> = writes
+                .iter()
+                .filter(|write| write.0 == job)
+                .map(|write| write.1)
+                .collect();
+            let count = |outcome| outcomes.iter().filter(|other| **other == outcome).count();
             let (_, rest) = log.split_once(&format!("stored {job} ")).expect(&log);
             let accepted = count(WriteOutcome::Ok);
             let stored = rest[..1].parse().unwrap();
             let possible = accepted..=accepted + count(WriteOutcome::Info);
             assert!(possible.contains(&stored), "{job}: {outcomes:?}, but {stored} stored");
-            letters.extend(outcomes.iter().flat_map(|it| format!("{it:?}").chars().next()));
+            letters.extend(
+                outcomes
+                    .iter()
+                    .flat_map(|outcome| format!("{outcome:?}").chars().next()),
+            );
         }
         assert_eq!(letters, *expected, "{way}");
     }

@@ -24,7 +24,7 @@ impl Answer {
     pub fn parts_of(key: &str) -> Option<[&str; 3]> {
         let (method, target) = key.split_once(' ').unwrap_or(("", key));
         let (name, path) = target.split_at(target.find('/')?);
-        let is_valid = method.bytes().all(|it| it.is_ascii_uppercase())
+        let is_valid = method.bytes().all(|byte| byte.is_ascii_uppercase())
             && (name.is_empty() || is_outside_name(name))
             && !path.contains([' ', '?']);
         is_valid.then_some([method, name, path])
@@ -49,7 +49,10 @@ impl Answer {
 }
 
 fn is_word(text: &str) -> bool {
-    (1..64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    (1..64).contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
 /// Returns `true` for a host name in lower case, in which a label can be `*`.

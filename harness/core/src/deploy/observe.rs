@@ -142,7 +142,7 @@ impl Observe {
         let program = self
             .command
             .as_ref()
-            .and_then(|it| it.split_whitespace().next()?.rsplit('/').next());
+            .and_then(|command| command.split_whitespace().next()?.rsplit('/').next());
         let reads_kernel = program.is_some_and(|program| KERNEL_READERS.contains(&program));
         self.outlives.unwrap_or(self.address.is_some() || reads_kernel)
     }
@@ -154,7 +154,9 @@ impl Observe {
 
     /// Returns those patterns of `writes` that show the work of a leader. The others show jobs.
     pub fn work_patterns(&self) -> impl Iterator<Item = &String> {
-        self.write_patterns().iter().filter(|it| !has_group(it, "job"))
+        self.write_patterns()
+            .iter()
+            .filter(|pattern| !has_group(pattern, "job"))
     }
 
     /// Returns the longest time between an event in the program and its log line.

@@ -21,7 +21,9 @@ impl ServerKind {
     /// Returns the kind of witness that asks these servers.
     pub fn lock_server(&self) -> Option<LockServer> {
         let name = self.name.replace("mariadb", "mysql");
-        LockServer::ALL.into_iter().find(|it| name.starts_with(it.name()))
+        LockServer::ALL
+            .into_iter()
+            .find(|server| name.starts_with(server.name()))
     }
 }
 

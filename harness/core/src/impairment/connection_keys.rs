@@ -42,7 +42,10 @@ impl TryFrom<ConnectionKeys> for ConnectionFault {
 
     fn try_from(keys: ConnectionKeys) -> Result<ConnectionFault, &'static str> {
         let is_http = keys.answer.and_then(Answer::http_status).is_some();
-        let is_method = |text: &String| text.split(',').all(|it| it.trim().chars().all(char::is_alphabetic));
+        let is_method = |text: &String| {
+            text.split(',')
+                .all(|method| method.trim().chars().all(char::is_alphabetic))
+        };
         if keys.port == Some(0) {
             return Err("invalid connection.port 0: expected 1 to 65535");
         } else if !is_http && (keys.method.is_some() || keys.path.is_some() || keys.tls) {
@@ -51,7 +54,11 @@ impl TryFrom<ConnectionKeys> for ConnectionFault {
             return Err("answer replaces mode and which: remove them");
         } else if keys.path.as_ref().is_some_and(|path| !path.starts_with(['/', '*'])) {
             return Err("invalid connection.path: expected for example \"/v1/kv/*\"");
-        } else if keys.method.as_ref().is_some_and(|it| it.is_empty() || !is_method(it)) {
+        } else if keys
+            .method
+            .as_ref()
+            .is_some_and(|method| method.is_empty() || !is_method(method))
+        {
             return Err("invalid connection.method: expected for example \"PUT,PATCH\"");
         }
         let requests = keys.answer.map(|answer| FailingRequests {

@@ -44,11 +44,12 @@ impl Plan {
     pub fn polling_factor(&self) -> u32 {
         let by_timeout = |timeout: Nanos| u32::try_from(timeout.0 / MIN_TIMEOUT.0).unwrap_or(u32::MAX);
         self.observed_pacing()
-            .map_or(1, |it| by_timeout(it.timeout).min(it.top / 2).clamp(1, 10))
+            .map_or(1, |pacing| by_timeout(pacing.timeout).min(pacing.top / 2).clamp(1, 10))
     }
 
     /// Returns the factor by which observers and witnesses wait longer for a server, whose work does not get faster.
     pub fn patience(&self) -> u32 {
-        self.observed_pacing().map_or(1, |it| it.top.div_ceil(PATIENT_SPEED))
+        self.observed_pacing()
+            .map_or(1, |pacing| pacing.top.div_ceil(PATIENT_SPEED))
     }
 }

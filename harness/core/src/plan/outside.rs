@@ -30,8 +30,12 @@ impl Plan {
         let is_own = |name: &&String| {
             *name == "localhost"
                 || is_host(name)
-                || self.deploy.server_aliases().iter().any(|it| it.0 == **name)
-                || self.compose.containers.iter().any(|it| it.service == **name)
+                || self.deploy.server_aliases().iter().any(|alias| alias.0 == **name)
+                || self
+                    .compose
+                    .containers
+                    .iter()
+                    .any(|container| container.service == **name)
         };
         if let Some(name) = names.iter().find(|name| !is_outside_name(name)) {
             Err(format!(
@@ -48,7 +52,10 @@ impl Plan {
             ))
         } else if names.is_empty() && !answers.is_empty() {
             Err("[deploy.answers] needs a stand-in: add the name of the service to outside in [deploy]".into())
-        } else if let Some((key, problem)) = answers.iter().find_map(|(key, it)| Some((key, it.problem(key)?))) {
+        } else if let Some((key, problem)) = answers
+            .iter()
+            .find_map(|(key, answer)| Some((key, answer.problem(key)?)))
+        {
             Err(format!("the answer '{key}' in [deploy.answers] {problem}"))
         } else if serde_json::to_vec(&(names, answers)).is_ok_and(|json| json.len() > MAX_BYTES) {
             Err("outside and answers in [deploy] exceed 60 KB: shorten the bodies".into())

@@ -12,9 +12,13 @@ fn names_lock_server(text: &str) -> bool {
 impl Plan {
     /// Returns the compose service or the first unit of a host.
     pub fn service_of(&self, host: Name) -> Option<&str> {
-        let container = self.compose.containers.iter().find(|it| it.host == host);
-        let machine = self.deploy.targets.iter().find(|it| it.host == host);
-        Some(container.map(|it| &it.service).or_else(|| machine?.units.first())?)
+        let container = self.compose.containers.iter().find(|container| container.host == host);
+        let machine = self.deploy.targets.iter().find(|target| target.host == host);
+        Some(
+            container
+                .map(|container| &container.service)
+                .or_else(|| machine?.units.first())?,
+        )
     }
 
     /// Returns `false` if the name of the service of a host is not that of a database.
@@ -29,11 +33,11 @@ impl Plan {
         let host = effects.host(hosts).filter(|_| !names_lock_server(&effects.command))?;
         let servers = hosts
             .iter()
-            .filter(|it| it.role == HostRole::Server && !it.accepts_operations);
-        let (own, others): (Vec<&HostSpec>, Vec<_>) = servers.partition(|it| it.name == host);
+            .filter(|host| host.role == HostRole::Server && !host.accepts_operations);
+        let (own, others): (Vec<&HostSpec>, Vec<_>) = servers.partition(|server| server.name == host);
         let is_apart = match self.service_of(host) {
             None => self.deploy.server_system.is_none() && self.nodes == 2,
-            service => !self.may_hold_locks(host) && others.iter().all(|it| self.service_of(it.name) != service),
+            service => !self.may_hold_locks(host) && others.iter().all(|other| self.service_of(other.name) != service),
         };
         (is_apart && !own.is_empty() && !others.is_empty()).then_some(host)
     }

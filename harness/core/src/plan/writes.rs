@@ -20,7 +20,7 @@ impl Plan {
         let is_ordered = |pattern: &String| !has_group(pattern, "job") || has_group(pattern, "token");
         let patterns = self.deploy.write_patterns();
         // Without reigns, only tokens have an order.
-        let has_order = self.deploy.shape.is_none() || patterns.iter().all(|it| has_group(it, "token"));
+        let has_order = self.deploy.shape.is_none() || patterns.iter().all(|pattern| has_group(pattern, "token"));
         self.shape().holders() == 1 && has_order && patterns.iter().any(is_ordered)
     }
 
@@ -52,7 +52,7 @@ impl Plan {
 
     /// Returns `true` if the history gets the requests of the replicas, without their values.
     pub fn records_steps(&self) -> bool {
-        let is_survey = self.deploy.judged_signal().is_some_and(|it| it.survey);
+        let is_survey = self.deploy.judged_signal().is_some_and(|signal| signal.survey);
         !is_survey && self.obstacle_to_steps().is_none()
     }
 

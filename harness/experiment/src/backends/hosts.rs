@@ -59,7 +59,7 @@ impl RunStartInput<'_> {
         let speed = plan.speed.filter(|_| plan.shape().gains_by_speed());
         speed
             .and_then(|speed| speed.pacing(timeout))
-            .filter(|it| plan.placement().allows_speed() || !it.is_auto)
+            .filter(|pacing| plan.placement().allows_speed() || !pacing.is_auto)
             .or(plan.deploy.schedule.as_ref().map(|_| Pacing::real(timeout)))
     }
 
@@ -72,7 +72,8 @@ impl RunStartInput<'_> {
             HostRole::Server
         };
         // The requests of an attached program have real data, and its connections are older than the tap.
-        let is_survey = deploy.judged_signal().is_some_and(|it| it.survey) && !self.plan.placement().is_attached();
+        let is_survey =
+            deploy.judged_signal().is_some_and(|signal| signal.survey) && !self.plan.placement().is_attached();
         let has_patterns = !deploy.write_patterns().is_empty() || deploy.begin_pattern().is_some();
         let has_taps = is_survey || has_patterns || self.plan.records_steps();
         let hosts = self.header.hosts.iter().filter(|host| host.role == role && has_taps);
@@ -153,11 +154,14 @@ impl RunStartInput<'_> {
             is_attached: self.plan.placement().is_attached(),
         };
         // The hosts of the clients have the role of candidates too.
-        taps.hosts
-            .retain(|host| processes.iter().any(|it| it.host == *host && it.is_under_test));
+        taps.hosts.retain(|host| {
+            processes
+                .iter()
+                .any(|process| process.host == *host && process.is_under_test)
+        });
         tracing::debug!(waits_for = "the start of the processes", "versions: {versions:?}");
         let dates = crate::plans::schedule::dates(&self.plan.deploy).map_err(Error::usage_error)?;
-        let start = dates.as_ref().map(|it| it.start);
+        let start = dates.as_ref().map(|dates| dates.start);
         let mut world = Box::new(LiveWorld::start_at_speed(
             hosts,
             processes,
@@ -165,7 +169,7 @@ impl RunStartInput<'_> {
             self.pacing().map(|pacing| Pacing { start, ..pacing }),
             &taps,
         )?);
-        world.set_ticks(dates.map(|it| it.ticks).unwrap_or_default());
+        world.set_ticks(dates.map(|dates| dates.ticks).unwrap_or_default());
         world.follow_heartbeat(self.plan.heartbeat());
         Ok(StartedRun { world, versions })
     }

@@ -63,13 +63,21 @@ pub(super) fn prepare(
             .try_for_each(|host| backend.write_file(*host, &file))
             .map_err(failure)?;
     }
-    for process in processes.iter_mut().filter(|it| hosts.contains(&it.host)) {
+    for process in processes.iter_mut().filter(|process| hosts.contains(&process.host)) {
         let folder = backend.cluster_layout().host_locations[&process.host]
             .dir
             .to_string_lossy();
-        let own = |name: &str| process.env.iter().rfind(|it| it.0 == name).map(|it| it.1.clone());
+        let own = |name: &str| {
+            process
+                .env
+                .iter()
+                .rfind(|variable| variable.0 == name)
+                .map(|variable| variable.1.clone())
+        };
         let added = variables(&folder, own);
-        process.env.retain(|own| added.iter().all(|it| it.0 != own.0));
+        process
+            .env
+            .retain(|own| added.iter().all(|variable| variable.0 != own.0));
         process.env.extend(added);
     }
     Ok(Some((settings, hosts)))

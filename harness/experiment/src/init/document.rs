@@ -36,7 +36,7 @@ impl Document {
 
     /// Begins the table with this path.
     pub fn begin(&mut self, path: &[&str]) {
-        self.path = path.iter().map(|it| it.to_string()).collect();
+        self.path = path.iter().map(|key| key.to_string()).collect();
         self.tables += 1;
         let position = self.tables;
         let before = std::mem::take(&mut self.comments) + "\n";

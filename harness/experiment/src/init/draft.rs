@@ -72,7 +72,7 @@ impl Program<'_> {
         let is_in_folder = |file: &&String| has_folder && Path::new(file).is_relative() && Path::new(file).is_dir();
         program
             .files
-            .extend(self.files.iter().filter(|it| !is_in_folder(it)).cloned());
+            .extend(self.files.iter().filter(|file| !is_in_folder(file)).cloned());
         program.files.sort();
         program.files.dedup();
         program.ports.extend(self.ports);
@@ -93,7 +93,11 @@ impl Program<'_> {
             .iter()
             .map(String::as_str)
             .chain(self.setup)
-            .chain(self.variables.iter().filter_map(|it| Some(it.split_once("PATH=")?.1)))
+            .chain(
+                self.variables
+                    .iter()
+                    .filter_map(|variable| Some(variable.split_once("PATH=")?.1)),
+            )
             .flat_map(|text| text.split([' ', '=', ':', '<', '\'', '"']));
         let mut paths = words
             .map(|word| word.trim_end_matches('*'))
@@ -102,11 +106,11 @@ impl Program<'_> {
                 self.files
                     .iter()
                     .map(String::as_str)
-                    .filter(|it| Path::new(it).is_dir()),
+                    .filter(|file| Path::new(file).is_dir()),
             )
             .map(Path::new);
         let current = std::env::current_dir().ok();
-        let is_project = current != std::env::home_dir() && current.is_some_and(|it| it.parent().is_some());
+        let is_project = current != std::env::home_dir() && current.is_some_and(|folder| folder.parent().is_some());
         matches!(plan.environment, Environment::Local | Environment::Docker)
             && !self.command.is_empty()
             && is_project
@@ -167,7 +171,10 @@ mod tests {
             plan.nodes = 5;
             plan.candidates = 4;
             plan.compose.attach = (!project.is_empty()).then(|| project.into());
-            program.add_to(&plan).ok().map(|it| (it.nodes, it.candidates))
+            program
+                .add_to(&plan)
+                .ok()
+                .map(|deploy| (deploy.nodes, deploy.candidates))
         };
         assert_eq!(counts(None, ""), Some((2, 4)));
         assert_eq!(counts(Some("redis"), ""), Some((5, 2)));

@@ -53,7 +53,9 @@ impl Discovery {
     /// `surveyed` is the complete plan of the run.
     fn new(finding: Finding, surveyed: &Plan) -> Discovery {
         let containers = &surveyed.compose.containers;
-        let members = containers.iter().filter(|it| finding.hosts.contains(&it.host));
+        let members = containers
+            .iter()
+            .filter(|container| finding.hosts.contains(&container.host));
         let mut services: Vec<_> = members.map(|container| container.service.as_str()).collect();
         services.dedup();
         let has_others = containers.len() > finding.hosts.len();
@@ -87,7 +89,10 @@ impl Discovery {
             other.finding.question = best.finding.question;
             best = other;
         }
-        best.answers = answers.into_iter().map(|(pick, it)| (pick, judge(it))).collect();
+        best.answers = answers
+            .into_iter()
+            .map(|(pick, finding)| (pick, judge(finding)))
+            .collect();
         best
     }
 
@@ -98,7 +103,11 @@ impl Discovery {
             .first()
             .zip(fault_free)
             .and_then(|(found, fault_free)| verdict::judge(&text, found, hosts, fault_free));
-        if let Some(verdict) = self.verdict.as_ref().filter(|it| it.validity == Validity::Invalid) {
+        if let Some(verdict) = self
+            .verdict
+            .as_ref()
+            .filter(|verdict| verdict.validity == Validity::Invalid)
+        {
             let what = format!("{}, without any fault", verdict.summary);
             let arguments = "--faults none";
             self.finding.bug.get_or_insert(Bug { what, arguments });
@@ -118,7 +127,11 @@ impl Discovery {
 
     /// Returns `true` if the plan has a signal, and would have a verdict in a run without faults.
     pub fn is_complete(&self) -> bool {
-        self.has_signal() && self.verdict.as_ref().is_none_or(|it| it.validity != Validity::Unknown)
+        self.has_signal()
+            && self
+                .verdict
+                .as_ref()
+                .is_none_or(|verdict| verdict.validity != Validity::Unknown)
     }
 
     /// Returns a failure that the program has shown already, and the arguments with which `run` shows it again.
@@ -162,7 +175,7 @@ impl Discovery {
             self.finding
                 .failovers
                 .iter()
-                .all(|it| it.time * 2 < *ttl * 3 + Nanos::secs(1))
+                .all(|failover| failover.time * 2 < *ttl * 3 + Nanos::secs(1))
         };
         best.lock.as_ref()?.ttl.filter(|ttl| !best.is_released && fits(ttl))
     }
@@ -180,9 +193,9 @@ impl Discovery {
     }
 
     fn measured_timeout(&self) -> Option<Nanos> {
-        let times = self.finding.failovers.iter().map(|it| it.time);
+        let times = self.finding.failovers.iter().map(|failover| failover.time);
         // A fault can miss the short time for which a job holds its lock.
-        let best = self.signal().filter(|it| it.is_released);
+        let best = self.signal().filter(|signal| signal.is_released);
         let longest = times.chain(best.and_then(|best| best.lock.as_ref()?.ttl)).max()?;
         Some(Nanos::secs(
             (longest.0 + longest.0 / 4).div_ceil(Nanos::secs(1).0).max(1),
@@ -248,7 +261,7 @@ impl Harness {
                 .iter_mut()
                 .for_each(|(_, answer)| answer.outside.clone_from(&runs.outside));
         }
-        for discovery in discoveries.iter_mut().filter(|it| !it.is_complete()) {
+        for discovery in discoveries.iter_mut().filter(|discovery| !discovery.is_complete()) {
             discovery.logs = runs.logs();
         }
         if discoveries.iter().all(Discovery::is_complete) {

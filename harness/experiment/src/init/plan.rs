@@ -107,7 +107,8 @@ fn completed(drafted: Observe, mut found: Observe) -> Observe {
             ..Observe::default()
         };
     }
-    let tables = [found, drafted].map(|it| toml::Table::try_from(it).expect("serialization to TOML cannot fail"));
+    let tables =
+        [found, drafted].map(|observe| toml::Table::try_from(observe).expect("serialization to TOML cannot fail"));
     let keys: toml::Table = tables.into_iter().flatten().collect();
     keys.try_into().expect("both tables have this type")
 }
@@ -159,7 +160,7 @@ impl Discovery {
             }
             program.observe = signal.client.is_none().then_some(observe);
             deploy.holders =
-                NonZeroU32::new(signal.holders as u32).filter(|it| it.get() > 1 && signal.client.is_none());
+                NonZeroU32::new(signal.holders as u32).filter(|holders| holders.get() > 1 && signal.client.is_none());
             deploy.host_ports.clone_from(&signal.ports);
             deploy.shape = deploy.shape.or(signal.way.as_ref().map(|way| way.shape));
             deploy.period = deploy.period.or(signal.way.as_ref().and_then(|way| way.period));

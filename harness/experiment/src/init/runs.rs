@@ -159,7 +159,10 @@ impl<'a> Runs<'a> {
         let containers = &self.surveyed.compose.containers;
         let programs = compose_plan::programs(&self.surveyed)?;
         let member = |host: &HostSpec| {
-            let found = containers.iter().zip(&programs).find(|(it, _)| it.host == host.name);
+            let found = containers
+                .iter()
+                .zip(&programs)
+                .find(|(container, _)| container.host == host.name);
             let (image, start) = found.map(|(_, program)| program.clone()).unwrap_or_default();
             let name = found
                 .map_or(host.role.name(), |(container, _)| &container.service)
@@ -194,8 +197,9 @@ impl<'a> Runs<'a> {
         harness.report(Progress::Discovering(&format!(
             "the leases are long: starting again, {speed} times faster"
         )));
-        let is_clear =
-            |all: &[Finding]| all.iter().any(|it| !it.proven.is_empty()) && all.iter().all(|it| it.bug.is_none());
+        let is_clear = |all: &[Finding]| {
+            all.iter().any(|finding| !finding.proven.is_empty()) && all.iter().all(|finding| finding.bug.is_none())
+        };
         match self.survey_at(Some(Speed::Fixed(speed)), None) {
             Ok(findings) if is_clear(&findings) => Ok(findings),
             Err(error) if harness.cancellation.was_interrupted() => Err(error),

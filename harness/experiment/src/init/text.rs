@@ -212,7 +212,7 @@ impl Discovery {
             lines.extend(
                 others
                     .first()
-                    .map(|it| format!("A second source agrees: {}.", it.describe())),
+                    .map(|other| format!("A second source agrees: {}.", other.describe())),
             );
         }
         if table.contains_key("work") && !finding.has_selected_work {
@@ -225,7 +225,7 @@ impl Discovery {
             let line = "With `guessed`, a log that contradicts these lines gives the verdict unknown. You can keep it.";
             lines.push(line.into());
         }
-        let has_group = |key: &str, group: &str| table.get(key).is_some_and(|it| it.to_string().contains(group));
+        let has_group = |key: &str, group: &str| table.get(key).is_some_and(|value| value.to_string().contains(group));
         if has_group("job", "<key") || has_group("writes", "<job>") {
             let line = "The key must name the tick or the task. A new value for each run cannot show a repeated job.";
             lines.push(line.into());
@@ -323,7 +323,7 @@ fn with_relative_paths(mut plan: Plan, folder: &Path) -> Plan {
         .for_each(|path| *path = relative_to(folder, path));
     let own = deploy
         .programs_mut()
-        .flat_map(|it| it.files.iter_mut().chain(&mut it.folder));
+        .flat_map(|program| program.files.iter_mut().chain(&mut program.folder));
     let paths = own.chain(&mut plan.ssh.inventory).chain([&mut plan.compose.file]);
     paths
         .filter(|path| !path.is_empty())
@@ -347,7 +347,7 @@ fn in_order(table: &Table) -> Vec<(&String, &Value)> {
     all.sort_by_key(|(key, _)| {
         SIGNAL_KEYS
             .iter()
-            .position(|it| *it == key.as_str())
+            .position(|known| *known == key.as_str())
             .unwrap_or(usize::MAX)
     });
     all

@@ -91,7 +91,7 @@ fn decode(text: &str, hosts: &[Name]) -> Result<Header, String> {
             written.deploy.effects.is_some() || written.deploy.shape.is_some(),
         )?;
         // The recording has no secrets, but a pattern of the draft can.
-        let masked = Secrets::from_plan(&written).mask(&toml::to_string(observe).map_err(|it| it.to_string())?);
+        let masked = Secrets::from_plan(&written).mask(&toml::to_string(observe).map_err(|error| error.to_string())?);
         *observe = toml::from_str(&masked).unwrap_or(observe.clone());
     }
     let mut deploy = Deploy {
@@ -107,7 +107,7 @@ fn decode(text: &str, hosts: &[Name]) -> Result<Header, String> {
     let mut plan = Plan::new(SYSTEM_NAME, Environment::Local);
     plan.nodes = hosts.len() as u32;
     plan.set_deploy(deploy);
-    let system = Registry::new().system_of(&plan).map_err(|it| it.to_string())?;
+    let system = Registry::new().system_of(&plan).map_err(|error| error.to_string())?;
     let mut header = create_history_header(&plan, 0, system.as_ref());
     header.hosts.truncate(hosts.len());
     header
@@ -131,17 +131,23 @@ fn summarize(verdicts: &[Verdict], has_claims: bool) -> (Validity, String) {
         OrderedEffects.name(),
     ]
     .into_iter();
-    let counts = |it: &&Verdict| it.validity != Validity::Unknown || patterns.contains(&it.checker.as_str());
+    let counts =
+        |verdict: &&Verdict| verdict.validity != Validity::Unknown || patterns.contains(&verdict.checker.as_str());
     let found = names
         .chain(claims)
         .chain([SIGNALS])
-        .flat_map(|name| verdicts.iter().find(|it| it.checker == name));
+        .flat_map(|name| verdicts.iter().find(|verdict| verdict.checker == name));
     // A pattern that matches nothing explains the other doubts.
-    let order = |it: &&Verdict| (it.validity, it.validity == Validity::Unknown && it.checker == SIGNALS);
+    let order = |verdict: &&Verdict| {
+        (
+            verdict.validity,
+            verdict.validity == Validity::Unknown && verdict.checker == SIGNALS,
+        )
+    };
     let Some(worst) = found.filter(counts).rev().max_by_key(order) else {
         return (Validity::Unknown, "no checker applies".into());
     };
-    let title = worst.anomalies.first().map(|it| &it.title);
+    let title = worst.anomalies.first().map(|anomaly| &anomaly.title);
     (worst.validity, title.unwrap_or(&worst.summary).clone())
 }
 
@@ -171,7 +177,7 @@ impl<'a> Transcript<'a> {
         Transcript {
             header,
             found,
-            writes: patterns.filter_map(|it| Regex::new(it).ok()).collect(),
+            writes: patterns.filter_map(|pattern| Regex::new(pattern).ok()).collect(),
             processes: BTreeMap::new(),
             ticks: 0,
             events: Vec::new(),
@@ -207,10 +213,11 @@ impl<'a> Transcript<'a> {
 
     /// Lets the time pass for each observer, and asks for its status when this is due.
     fn ask(&mut self) {
-        for (client, host) in (0..).zip(self.header.hosts.iter().map(|it| it.name)) {
+        for (client, host) in (0..).zip(self.header.hosts.iter().map(|host| host.name)) {
             let now = self.now;
             self.tell(host, |observer| observer.advance(now));
-            let is_due = |it: &&mut Observed| it.is_ready && it.asked.is_none_or(|asked| now >= asked + DELAY);
+            let is_due =
+                |process: &&mut Observed| process.is_ready && process.asked.is_none_or(|asked| now >= asked + DELAY);
             let Some(process) = self.processes.get_mut(&host).filter(is_due) else {
                 continue;
             };
@@ -243,7 +250,7 @@ impl<'a> Transcript<'a> {
 
     fn read(&mut self, event: &Event) {
         let header = self.header;
-        let is_replica = |host: &Name| header.hosts.iter().any(|it| it.name == *host);
+        let is_replica = |host: &Name| header.hosts.iter().any(|replica| replica.name == *host);
         match &event.body {
             Body::Tick(_, tick) => return self.ticks += usize::from(tick.step == TickStep::Due),
             Body::Sampled(host, request) if is_replica(&host) => return self.write(*host, request),
@@ -263,7 +270,9 @@ impl<'a> Transcript<'a> {
                 );
             }
             Body::Ready { host } if is_replica(host) => {
-                self.processes.entry(*host).and_modify(|it| it.is_ready = true);
+                self.processes
+                    .entry(*host)
+                    .and_modify(|process| process.is_ready = true);
             }
             Body::Exited { host, .. } if is_replica(host) => _ = self.processes.remove(host),
             _ => return,
@@ -277,7 +286,7 @@ impl<'a> Transcript<'a> {
             .plan
             .deploy
             .judged_signal()
-            .is_some_and(|it| it.is_sampled());
+            .is_some_and(|signal| signal.is_sampled());
         match (observation, self.found.field.as_ref().filter(|_| is_sampled)) {
             (Observation::Line(line), _) => self.tell(host, |observer| observer.read_line(line)),
             (Observation::Field { url, place, value }, Some(own)) if (url, place) == (&own.0, &own.1) => {
@@ -289,11 +298,12 @@ impl<'a> Transcript<'a> {
 
     /// Records a write for each distinct match of the first pattern that matches, as the tap does.
     fn write(&mut self, host: Name, request: &SampledRequest) {
-        let Some(pattern) = self.writes.iter().position(|it| it.is_match(&request.line)) else {
+        let Some(pattern) = self.writes.iter().position(|pattern| pattern.is_match(&request.line)) else {
             return;
         };
         let matches = self.writes[pattern].captures_iter(&request.line).map(|found| {
-            WriteEvent::GROUPS.map(|group| Some(found.name(group)?.as_str().to_string()).filter(|it| !it.is_empty()))
+            WriteEvent::GROUPS
+                .map(|group| Some(found.name(group)?.as_str().to_string()).filter(|text| !text.is_empty()))
         });
         for [key, job, token] in matches.collect::<BTreeSet<_>>() {
             let write = WriteEvent {
@@ -310,7 +320,7 @@ impl<'a> Transcript<'a> {
                 ended: self.now,
                 key,
                 job,
-                token: token.and_then(|it| it.parse().ok()).map(Token),
+                token: token.and_then(|token| token.parse().ok()).map(Token),
                 change: request.change,
                 repeats: 0,
                 fault: None,

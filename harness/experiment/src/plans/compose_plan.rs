@@ -102,8 +102,8 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
     let mut deploy = plan.deploy.clone();
     let judged = replicas
         .iter()
-        .filter(|it| candidates.is_empty() || candidates.contains(&it.service));
-    deploy.grace = deploy.grace.or(judged.filter_map(|it| it.grace).max());
+        .filter(|replica| candidates.is_empty() || candidates.contains(&replica.service));
+    deploy.grace = deploy.grace.or(judged.filter_map(|replica| replica.grace).max());
     let containers = &compose.containers;
     if let Some(on) = deploy.effects.as_mut().and_then(|effects| effects.on.as_mut())
         && let Some(container) = containers.iter().find(|container| container.service == *on)
@@ -129,7 +129,9 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
 pub fn without_jobs(plan: &Plan, jobs: &[String]) -> Plan {
     let mut plan = plan.clone();
     plan.compose.jobs.get_or_insert_default().extend_from_slice(jobs);
-    plan.compose.containers.retain(|it| !jobs.contains(&it.service));
+    plan.compose
+        .containers
+        .retain(|container| !jobs.contains(&container.service));
     plan
 }
 
@@ -204,7 +206,9 @@ fn host_name(service: &str, replica: Option<u64>, taken: &[ComposeContainer]) ->
 /// Returns an error if the plan has a setting that the compose file replaces, or that a container does not support.
 pub fn check(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
-    let sets_program = |it: &DeployedProgram| it.describes_start() || it.observe.iter().any(|it| it.log.is_some());
+    let sets_program = |program: &DeployedProgram| {
+        program.describes_start() || program.observe.iter().any(|observe| observe.log.is_some())
+    };
     let has_role = |role| plan.compose.containers.iter().any(|container| container.role == role);
     let problem = if deploy.programs().any(sets_program)
         || deploy.server_system.is_some()

@@ -21,7 +21,9 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
     let refused = |error: anyhow::Error| Error::usage_error(format!("{error:#}"));
     let mut deploy = plan.deploy.clone();
     deploy.targets = with_hosts!(splitbrain_fleet::ssh::attach::targets(plan).map_err(refused))?;
-    deploy.grace = deploy.grace.or(deploy.targets.iter().filter_map(|it| it.grace).max());
+    deploy.grace = deploy
+        .grace
+        .or(deploy.targets.iter().filter_map(|target| target.grace).max());
     observe_virtual_address(&mut deploy);
     for observe in deploy.programs_mut().filter_map(|program| program.observe.as_mut()) {
         if observe.log.is_none() && (observe.elected.is_some() || observe.work.is_some()) {
@@ -44,8 +46,8 @@ fn observe_virtual_address(deploy: &mut Deploy) {
         .collect::<BTreeSet<_>>()
         .into_iter()
         .collect();
-    let has_lines = |it: &&mut Observe| it.elected.as_ref().is_some_and(|line| !has_key_group(line));
-    let observe = program.and_then(|it| it.observe.as_mut()).filter(has_lines);
+    let has_lines = |observe: &&mut Observe| observe.elected.as_ref().is_some_and(|line| !has_key_group(line));
+    let observe = program.and_then(|program| program.observe.as_mut()).filter(has_lines);
     if let (Some(observe), [address @ Some(_)]) = (observe, &addresses[..])
         && observe.outlives != Some(false)
         && observe.address.is_none()
@@ -66,7 +68,7 @@ pub fn check(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
     if deploy
         .programs()
-        .any(|it| it.units.is_empty() && !it.machines.is_empty())
+        .any(|program| program.units.is_empty() && !program.machines.is_empty())
     {
         return Err("the key machines needs the key units: name the systemd units that run there".into());
     } else if deploy.restore.is_some() && !plan.placement().is_attached() && !deploy.has_units() {
@@ -94,7 +96,9 @@ pub fn check(plan: &Plan) -> Result<(), String> {
 /// Makes the checks that need no machine.
 fn check_keys(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
-    let mut logs = deploy.programs().flat_map(|it| it.observe.as_ref()?.log.as_ref());
+    let mut logs = deploy
+        .programs()
+        .flat_map(|program| program.observe.as_ref()?.log.as_ref());
     let can_cut_power = plan.environment == Environment::Vagrant || plan.ssh.reset_command.is_some();
     let kinds = plan.fault_kinds();
     let problem = if !matches!(plan.environment, Environment::Ssh | Environment::Vagrant) {
@@ -123,7 +127,7 @@ fn check_keys(plan: &Plan) -> Result<(), String> {
     } else {
         return deploy
             .programs()
-            .flat_map(|it| &it.units)
+            .flat_map(|program| &program.units)
             .try_for_each(|unit| check_unit(unit));
     };
     Err(problem.to_string())
@@ -133,7 +137,7 @@ fn check_unit(unit: &str) -> Result<(), String> {
     let stem = unit.strip_suffix(".service").unwrap_or(unit);
     let is_other_type = [".socket", ".target", ".timer", ".scope", ".slice", ".mount", ".path"]
         .iter()
-        .any(|it| stem.ends_with(it));
+        .any(|suffix| stem.ends_with(suffix));
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ":_.@-\\".contains(c);
     if stem.is_empty() || stem.starts_with('-') || !stem.chars().all(is_plain) || is_other_type {
         return Err(format!(

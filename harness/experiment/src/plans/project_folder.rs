@@ -16,7 +16,7 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
             .join(&folder)
             .canonicalize()
             .ok()
-            .filter(|it| it.is_dir());
+            .filter(|folder| folder.is_dir());
         let missing = || Error::usage_error(format!("{folder} is no folder: correct the key folder"));
         *folder = path.ok_or_else(missing)?.display().to_string();
     }
@@ -34,7 +34,7 @@ pub fn entries(plan: &Plan) -> Vec<PathBuf> {
         Some(_) => path.is_file() || path.is_dir(),
     };
     let folders = plan.deploy.programs().flat_map(|program| &program.folder);
-    let listed = folders.filter_map(|it| std::fs::read_dir(it).ok()).flatten();
+    let listed = folders.filter_map(|folder| std::fs::read_dir(folder).ok()).flatten();
     let mut entries: Vec<_> = listed.flatten().map(|entry| entry.path()).filter(is_wanted).collect();
     entries.sort();
     entries.dedup();

@@ -37,7 +37,13 @@ pub fn check(plan: &Plan) -> Result<(), String> {
         } else if RESERVED.iter().any(|folder| path.starts_with(folder)) {
             "is in a system folder: choose a path such as /shared"
         } else if is_in_declared_mount(plan, text)
-            || plan.deploy.shared.iter().filter(|it| path.starts_with(it)).count() > 1
+            || plan
+                .deploy
+                .shared
+                .iter()
+                .filter(|folder| path.starts_with(folder))
+                .count()
+                > 1
         {
             "is in a mount or in another shared folder: remove one of them"
         } else {

@@ -193,11 +193,11 @@ impl Run {
         // A wrong pattern has the same effect, and the error hides the verdicts.
         let signals = self
             .verdict("signals")
-            .filter(|it| misreading.is_some() && it.validity == Validity::Unknown);
+            .filter(|verdict| misreading.is_some() && verdict.validity == Validity::Unknown);
         lines.extend(
             misreading
                 .iter()
-                .chain(signals.map(|it| &it.summary))
+                .chain(signals.map(|verdict| &verdict.summary))
                 .chain(&self.file_errors)
                 .cloned(),
         );
@@ -263,12 +263,12 @@ impl Run {
             let is_replica = header
                 .hosts
                 .iter()
-                .any(|it| it.name == name && it.role == HostRole::Candidate);
+                .any(|host| host.name == name && host.role == HostRole::Candidate);
             is_replica && header.plan.subject() == Subject::ObservedProgram && !header.plan.placement().is_supervised()
         };
         let mut events = self.history.events.iter();
-        let end = events.find(|it| matches!(it.body, Body::Exited { .. } | Body::Fault(_)));
-        matches!(end.map(|it| &it.body), Some(Body::Exited { host, how, .. })
+        let end = events.find(|event| matches!(event.body, Body::Exited { .. } | Body::Fault(_)));
+        matches!(end.map(|event| &event.body), Some(Body::Exited { host, how, .. })
             if self.failure().is_some() && how.contains("exit status 0") && has_replica(&self.history.header, *host))
     }
 

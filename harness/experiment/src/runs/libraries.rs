@@ -81,7 +81,7 @@ fn in_project(root: PathBuf) -> Vec<&'static str> {
             };
             if meta.is_dir() && !name.starts_with('.') && !FOREIGN.contains(&name.as_str()) {
                 folders.push_back(entry.path());
-            } else if meta.is_file() && meta.len() <= MAX_BYTES && ENDINGS.iter().any(|it| name.ends_with(it)) {
+            } else if meta.is_file() && meta.len() <= MAX_BYTES && ENDINGS.iter().any(|ending| name.ends_with(ending)) {
                 found.extend(in_text(&std::fs::read(entry.path()).unwrap_or_default()));
             }
         }

@@ -75,10 +75,17 @@ impl Harness {
             let rows = search.scorecard.iter().flat_map(|card| &card.rows);
             let in_rows: BTreeSet<_> = rows.flat_map(|row| &row.anomalies).collect();
             let groups = outcome.findings.iter().map(|finding| &finding.group);
-            let anomalies = groups.filter(|it| !in_rows.contains(&it.kind.to_string())).map(|it| {
-                let entry = KnownAnomaly::of_kind(&outcome.system, &outcome.mutant, &it.kind.checker, it.kind.severity);
-                (entry, it.title.clone())
-            });
+            let anomalies = groups
+                .filter(|group| !in_rows.contains(&group.kind.to_string()))
+                .map(|group| {
+                    let entry = KnownAnomaly::of_kind(
+                        &outcome.system,
+                        &outcome.mutant,
+                        &group.kind.checker,
+                        group.kind.severity,
+                    );
+                    (entry, group.title.clone())
+                });
             return Ok((
                 search.scorecard.iter().flat_map(KnownScenario::of_scorecard).collect(),
                 anomalies.collect(),
@@ -93,7 +100,7 @@ impl Harness {
                 verdict
                     .anomalies
                     .iter()
-                    .map(|it| (entry(it.severity), it.title.clone())),
+                    .map(|anomaly| (entry(anomaly.severity), anomaly.title.clone())),
             );
         }
         Ok((Vec::new(), anomalies))

@@ -46,7 +46,11 @@ impl Harness {
         let mut runs = RunExecutor::new(self, &plan, options.jobs, &options.fail_on)?;
         let mut outcome = execute_runs(&plan, &mut search, &budget, &mut runs, None, None)?.outcome;
         outcome.compute_failure_rate_bound(options.fail_on.min_severity());
-        let severities: Vec<_> = outcome.findings.iter().map(|it| it.group.kind.severity).collect();
+        let severities: Vec<_> = outcome
+            .findings
+            .iter()
+            .map(|finding| finding.group.kind.severity)
+            .collect();
         outcome.exit_code = exit_code_of_runs(&outcome, severities, &runs, search.summary.unknown_runs > 0);
         Ok(outcome)
     }

@@ -195,8 +195,8 @@ impl Case {
         let shape = dice.pick(&[OneLeader, OneLeader, OneLeader, Keys, Holders, Jobs]);
         let mistakes: Vec<_> = MISTAKES
             .iter()
-            .filter(|it| it.1.contains(&shape))
-            .map(|it| it.0)
+            .filter(|mistake| mistake.1.contains(&shape))
+            .map(|mistake| mistake.0)
             .collect();
         let mistake = Some(dice.pick(&mistakes)).filter(|_| !dice.one_in(3));
         let lease = Nanos::secs(dice.pick(&[2, 3, 3, 5, 8]));
@@ -227,7 +227,7 @@ impl Case {
             is_eager: dice.one_in(2),
             has_tokens: match mistake {
                 None => shape == OneLeader && dice.one_in(5),
-                Some(it) => matches!(it, Mistake::TokenReused | Mistake::TokenNotChecked),
+                Some(mistake) => matches!(mistake, Mistake::TokenReused | Mistake::TokenNotChecked),
             },
             has_steady_server: dice.one_in(4),
             revokes: shape != Jobs && shape != Holders && dice.one_in(2),
@@ -325,7 +325,10 @@ impl Case {
 
     /// Returns the names of the mistakes that the program has.
     pub fn causes(&self) -> &'static [&'static str] {
-        MISTAKES.iter().find(|it| self.has(it.0)).map_or(&[], |it| it.2)
+        MISTAKES
+            .iter()
+            .find(|mistake| self.has(mistake.0))
+            .map_or(&[], |mistake| mistake.2)
     }
 
     pub fn keys(&self) -> usize {

@@ -31,7 +31,8 @@ impl Oracle<'_> {
     fn failovers(&self) -> Vec<Range> {
         let mut ranges = Vec::new();
         for key in 0..self.case.keys() {
-            let reigns = (0..self.case.replicas).map(|host| self.truth.spans(|it| it.leading[key] & 1 << host != 0));
+            let reigns =
+                (0..self.case.replicas).map(|host| self.truth.spans(|state| state.leading[key] & 1 << host != 0));
             let reigns: Vec<_> = reigns.flatten().collect();
             let is_seen = |reign: &&Span| reign.length() > LAG;
             for begin in reigns
@@ -43,7 +44,7 @@ impl Oracle<'_> {
                 let last = next
                     .clone()
                     .filter(is_seen)
-                    .map(|it| it.from)
+                    .map(|reign| reign.from)
                     .filter(|from| *from > begin + LAG)
                     .min();
                 let ends = next.filter(|reign| last.is_none_or(|last| reign.from <= last));
@@ -65,20 +66,23 @@ impl Oracle<'_> {
                 let (least, most) = self.overlap(|state| state.leading);
                 seconds(least - LAG * 2, most + LAG)
             }
-            "jobs" => count(self.jobs(|it| self.is_reported(it)).len(), self.jobs(|_| true).len()),
+            "jobs" => count(
+                self.jobs(|done| self.is_reported(done)).len(),
+                self.jobs(|_| true).len(),
+            ),
             "repeated jobs" => count(
-                self.repeated_jobs(|it| self.is_reported(it)),
+                self.repeated_jobs(|done| self.is_reported(done)),
                 self.repeated_jobs(|_| true),
             ),
             "missed ticks" => {
                 // The ticks since the last job may still be on their way.
                 let least = self.missed_ticks(|_| true);
-                let most = self.missed_ticks(|it| self.is_reported(it));
+                let most = self.missed_ticks(|done| self.is_reported(done));
                 count(least.saturating_sub(3), most)
             }
             "longest time without a job" => {
                 let least = self.gap(|_| true);
-                let most = self.gap(|it| self.is_prompt(it));
+                let most = self.gap(|done| self.is_prompt(done));
                 // A gap before the first fault is no outage.
                 let is_usual = least <= case.pace + LAG;
                 seconds(if is_usual { Nanos::ZERO } else { least - LAG }, most + LAG)
@@ -96,9 +100,10 @@ impl Oracle<'_> {
             let active = |state: &State| set(state)[key] & state.running;
             let is_crowded = |state: &State| active(state).count_ones() > self.case.holders();
             let spans = self.truth.spans_in_run(is_crowded).into_iter();
-            total = total.max(spans.map(Span::length).fold(Nanos::ZERO, |sum, it| sum + it));
-            for group in (0..1 << self.case.replicas).filter(|it: &u8| it.count_ones() == self.case.holders() + 1) {
-                for leaders in (0..=group).filter(|it| it & group == *it) {
+            total = total.max(spans.map(Span::length).fold(Nanos::ZERO, |sum, length| sum + length));
+            for group in (0..1 << self.case.replicas).filter(|group: &u8| group.count_ones() == self.case.holders() + 1)
+            {
+                for leaders in (0..=group).filter(|subset| subset & group == *subset) {
                     let is_same =
                         |state: &State| active(state) & group == group && state.leading[key] & group == leaders;
                     unbroken = unbroken.max(longest(self.truth.spans_in_run(is_same)));
@@ -112,15 +117,15 @@ impl Oracle<'_> {
     fn missed_ticks(&self, counts: impl Fn(&Done) -> bool) -> usize {
         let jobs = self.jobs(counts);
         let tick = |time: Nanos| (time + MIDNIGHT).0 / self.case.pace.0;
-        let first = self.truth.work.first().map_or(u64::MAX, |it| it.key);
+        let first = self.truth.work.first().map_or(u64::MAX, |done| done.key);
         (first..=tick(self.truth.end))
-            .filter(|it| !jobs.contains_key(it))
+            .filter(|tick| !jobs.contains_key(tick))
             .count()
     }
 
     /// Returns the longest time from the start of a job to the next one, or to the end of the run.
     fn gap(&self, counts: impl Fn(&Done) -> bool) -> Nanos {
-        let starts = self.truth.work.iter().filter(|it| counts(it)).map(|it| it.time);
+        let starts = self.truth.work.iter().filter(|done| counts(done)).map(|done| done.time);
         let times: Vec<_> = starts.chain([self.truth.end]).collect();
         times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }

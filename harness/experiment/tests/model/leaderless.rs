@@ -127,7 +127,7 @@ impl Oracle<'_> {
     }
 
     fn has_stalled(&self) -> bool {
-        let last = self.truth.work.last().map_or(Nanos::ZERO, |it| it.time);
+        let last = self.truth.work.last().map_or(Nanos::ZERO, |done| done.time);
         self.case.shape == Shape::Turns && last + STALL < self.truth.end
     }
 
@@ -135,16 +135,16 @@ impl Oracle<'_> {
         let fault_free = self.truth.faults.first().copied().unwrap_or(self.truth.end);
         let broken: Vec<_> = self
             .broken_turns(Nanos::millis(5))
-            .filter(|it| self.is_reported(it))
+            .filter(|done| self.is_reported(done))
             .collect();
         [
             (Harm::DoubleWork, !broken.is_empty()),
             (
                 Harm::UnexcusedDoubleWork,
-                broken.iter().any(|it| it.time + LAG < fault_free),
+                broken.iter().any(|turn| turn.time + LAG < fault_free),
             ),
             (Harm::NoWork, self.has_stalled()),
-            (Harm::RepeatedJob, self.repeated_jobs(|it| self.is_reported(it)) > 0),
+            (Harm::RepeatedJob, self.repeated_jobs(|done| self.is_reported(done)) > 0),
         ]
     }
 

@@ -83,7 +83,10 @@ impl Tally {
             self.count(format!("runs with the harm {harm:?}"), case.seed);
         }
         if said.validity() == Validity::Unknown {
-            let first = said.verdicts.iter().find(|it| it.validity == Validity::Unknown);
+            let first = said
+                .verdicts
+                .iter()
+                .find(|verdict| verdict.validity == Validity::Unknown);
             self.count("unknown verdicts", case.seed);
             self.count(
                 format!("unknown verdicts: {} {:?}", first.unwrap().checker, case.mistake),
@@ -149,10 +152,17 @@ fn explain(oracle: Oracle, run: &Run, said: &Judgement) {
         truth.end,
         oracle.harms()
     );
-    for verdict in said.verdicts.iter().filter(|it| it.validity != Validity::Valid) {
+    for verdict in said
+        .verdicts
+        .iter()
+        .filter(|verdict| verdict.validity != Validity::Valid)
+    {
         println!("{} is {:?}: {}", verdict.checker, verdict.validity, verdict.summary);
-        for it in verdict.anomalies.iter().take(4) {
-            println!("  {:?} from {:#} to {:#}: {}", it.severity, it.from, it.to, it.title);
+        for anomaly in verdict.anomalies.iter().take(4) {
+            println!(
+                "  {:?} from {:#} to {:#}: {}",
+                anomaly.severity, anomaly.from, anomaly.to, anomaly.title
+            );
         }
     }
     said.causes

@@ -90,7 +90,7 @@ impl Oracle<'_> {
             (Harm::NoWork, shows_work && self.ends_without(|state| state.working)),
             (Harm::NoSuccessor, has_leaders && self.lacks_successor()),
             (Harm::LeaderWithoutServer, self.leads_without_server()),
-            (Harm::RepeatedJob, self.repeated_jobs(|it| self.is_reported(it)) > 0),
+            (Harm::RepeatedJob, self.repeated_jobs(|done| self.is_reported(done)) > 0),
             (Harm::WrongToken, case.has_tokens && self.has_wrong_token()),
             (
                 Harm::SilentGrant,
@@ -219,7 +219,7 @@ impl Oracle<'_> {
     }
 
     fn has_wrong_token(&self) -> bool {
-        let reported = self.truth.work.iter().filter(|it| it.time + LAG < self.truth.end);
+        let reported = self.truth.work.iter().filter(|done| done.time + LAG < self.truth.end);
         let mut pairs = reported.clone().zip(reported.skip(1));
         pairs.any(|(a, b)| a.host != b.host && b.token <= a.token && a.time + Nanos::millis(1) < b.time)
     }
@@ -228,8 +228,8 @@ impl Oracle<'_> {
     pub fn is_reported(&self, done: &Done) -> bool {
         let host: Replicas = 1 << done.host;
         let mut pauses = self.truth.spans(|state| state.paused & host != 0).into_iter();
-        let pause = pauses.find(|it| (done.time..=done.time + LAG).contains(&it.from));
-        let written = pause.map_or(done.time, |it| it.to) + LAG;
+        let pause = pauses.find(|pause| (done.time..=done.time + LAG).contains(&pause.from));
+        let written = pause.map_or(done.time, |pause| pause.to) + LAG;
         let later = self.truth.at(written);
         written < self.truth.end && (later.running | later.paused) & host != 0
     }
@@ -246,7 +246,7 @@ impl Oracle<'_> {
             .truth
             .work
             .iter()
-            .filter(|it| matches!(self.case.shape, Shape::Jobs | Shape::Once) && counts(it))
+            .filter(|done| matches!(self.case.shape, Shape::Jobs | Shape::Once) && counts(done))
         {
             *jobs.entry(done.key).or_default() += 1;
         }

@@ -117,7 +117,7 @@ impl Program {
     }
 
     pub fn awaits(&self, id: u64) -> bool {
-        self.pending.iter().any(|it| it.request.id == id)
+        self.pending.iter().any(|pending| pending.request.id == id)
     }
 
     pub fn handle(&mut self, input: Input, agenda: &mut Agenda) {
@@ -151,7 +151,7 @@ impl Program {
             Input::Tick => self.on_tick(agenda),
             Input::Finish(tick) => log(agenda, Line::Finished(tick)),
             Input::Answer(id, answer) => {
-                if let Some(position) = self.pending.iter().position(|it| it.request.id == id) {
+                if let Some(position) = self.pending.iter().position(|pending| pending.request.id == id) {
                     let pending = self.pending.swap_remove(position);
                     self.on_answer(pending, answer, agenda);
                 }

@@ -38,9 +38,9 @@ fn breach(property: Property, subject: impl ToString, detail: impl ToString) -> 
 pub fn of_run(oracle: Oracle, said: &Judgement) -> Vec<Breach> {
     let mut found = Vec::new();
     for verdict in &said.verdicts {
-        let is_false = |it: &&Anomaly| it.severity == Severity::Violation && !has_happened(oracle, it);
+        let is_false = |anomaly: &&Anomaly| anomaly.severity == Severity::Violation && !has_happened(oracle, anomaly);
         let first = verdict.anomalies.iter().find(is_false);
-        found.extend(first.map(|it| breach(Property::NoFalseViolation, &verdict.checker, &it.title)));
+        found.extend(first.map(|anomaly| breach(Property::NoFalseViolation, &verdict.checker, &anomaly.title)));
         for figure in &verdict.measurements {
             if let Some(ranges) = oracle.ranges_of(&figure.name)
                 && !ranges.iter().any(|range| range.contains(&figure.value))
@@ -99,7 +99,7 @@ fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
             OrderedEffects => truth
                 .work
                 .windows(2)
-                .any(|it| it[0].host != it[1].host && it[1].token <= it[0].token),
+                .any(|pair| pair[0].host != pair[1].host && pair[1].token <= pair[0].token),
             _ => false,
         }
 }
@@ -135,8 +135,11 @@ pub fn of_unrelated_fault(case: &Case, run: &Run, said: &Judgement) -> Option<Br
     let is_unrelated = case.has_unrelated_fault && case.evidence.server != Server::Unknown;
     let plain = is_unrelated.then(|| run.without_unrelated_fault())??.judge();
     let outline = |said: &Judgement| {
-        let notable = said.verdicts.iter().filter(|it| it.validity != Validity::Valid);
-        let verdicts = notable.map(|it| format!("{} {:?}", it.checker, it.validity));
+        let notable = said
+            .verdicts
+            .iter()
+            .filter(|verdict| verdict.validity != Validity::Valid);
+        let verdicts = notable.map(|verdict| format!("{} {:?}", verdict.checker, verdict.validity));
         verdicts
             .chain(said.cause_names().into_iter().map(String::from))
             .collect::<BTreeSet<_>>()

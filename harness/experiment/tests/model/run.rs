@@ -68,7 +68,7 @@ impl Laboratory {
             let at = first.at + Nanos::millis(50);
             let lasting = first.lasting;
             let fault: ScheduledFault = toml::from_str(UNRELATED_FAULT).unwrap();
-            let position = script.partition_point(|it| it.episode == fault.episode);
+            let position = script.partition_point(|other| other.episode == fault.episode);
             script.insert(position, ScheduledFault { at, lasting, ..fault });
         }
         let mut cluster = Cluster::new(*case, script.iter().find_map(|fault| fault.when.clone()));

@@ -151,8 +151,8 @@ impl Server {
         let ended: Vec<_> = self
             .locks
             .iter()
-            .filter(|it| is_over(it.1))
-            .map(|(id, it)| (*id, *it))
+            .filter(|entry| is_over(entry.1))
+            .map(|(id, lock)| (*id, *lock))
             .collect();
         for (id, lock) in &ended {
             self.locks.remove(id);
@@ -236,7 +236,7 @@ impl Server {
         let overdue = lock
             .expiry
             .filter(|_| change == LockChange::Expired)
-            .map(|it| clock(agenda) - it);
+            .map(|expiry| clock(agenda) - expiry);
         let happened = agenda.now - overdue.unwrap_or_default();
         agenda.after(lag, Step::Server(Input::Publish(Box::new(event), happened)));
     }

@@ -12,7 +12,7 @@ fn slowness_explains_no_finding_that_counts_at_any_speed() {
     let mut shown = BTreeSet::new();
     for case in (0..6000)
         .map(Case::of)
-        .filter(|it| it.seed < 400 || it.has(Mistake::NoExpiry))
+        .filter(|case| case.seed < 400 || case.has(Mistake::NoExpiry))
     {
         let percents: &[u64] = if case.mistake.is_some() { &[5] } else { &[24, 120, 400] };
         for percent in percents {

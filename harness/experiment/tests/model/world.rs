@@ -328,7 +328,9 @@ impl Cluster {
                     (None, true) => own.broken = Some((own.program.connection, fault.mode)),
                     (None, false) => own.broken = own.broken.filter(|(_, mode)| *mode == ConnectionMode::Reset),
                 }
-                if fault.failing_requests().is_none() && own.broken.is_some_and(|it| it.1 == ConnectionMode::Reset) {
+                if fault.failing_requests().is_none()
+                    && own.broken.is_some_and(|breakage| breakage.1 == ConnectionMode::Reset)
+                {
                     self.close_connection(host);
                 }
             }

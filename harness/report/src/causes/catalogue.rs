@@ -145,7 +145,9 @@ impl CauseKind {
 
 impl Catalogue {
     pub fn ambiguity(&self, fact: Fact) -> Option<&Ambiguity> {
-        self.ambiguities.iter().find(|it| it.shows.contains(&fact))
+        self.ambiguities
+            .iter()
+            .find(|ambiguity| ambiguity.shows.contains(&fact))
     }
 
     /// Returns the first rule that needs nothing but `fact`, and its cause.
@@ -229,7 +231,14 @@ pub fn page(name: &str) -> Option<String> {
 
 /// Returns the list of all causes, and their pages, as Markdown.
 pub fn reference() -> String {
-    let row = |it: &Cause| format!("| [`{0}`](#{0}) | {1} | {2} |\n", it.name, it.kind.label(), it.title);
+    let row = |cause: &Cause| {
+        format!(
+            "| [`{0}`](#{0}) | {1} | {2} |\n",
+            cause.name,
+            cause.kind.label(),
+            cause.title
+        )
+    };
     let rows: String = CATALOGUE.causes.iter().map(row).collect();
     let pages = CATALOGUE
         .causes

@@ -104,11 +104,15 @@ impl<'a> Course<'a> {
     pub fn new(run: &'a Run<'a>, grants: &'a GrantLog, events: &[Event], reigns: &[ReignInterval]) -> Course<'a> {
         let plan = &run.header.plan;
         let hosts = &run.header.hosts;
-        let mut servers: Vec<_> = hosts.iter().filter(|it| it.is_replica()).map(|it| it.name).collect();
+        let mut servers: Vec<_> = hosts
+            .iter()
+            .filter(|host| host.is_replica())
+            .map(|host| host.name)
+            .collect();
         if let Some(receiver) = plan.receiver(hosts) {
             // Replicas that send their work to a receiver may elect among themselves, so a lock server needs a sign.
             let has_witness = |server: &Name| grants.witnesses().contains_key(server);
-            servers.retain(|it| has_witness(it) || (*it != receiver && plan.may_hold_locks(*it)));
+            servers.retain(|server| has_witness(server) || (*server != receiver && plan.may_hold_locks(*server)));
         } else if let Some(effects) = plan.deploy.effects.as_ref().filter(|_| servers.len() == 2)
             && plan.deploy.server_kinds().is_empty()
         {
@@ -139,7 +143,10 @@ impl<'a> Course<'a> {
                 course.steps.entry(*host).or_default().push(step.as_ref().clone());
             }
         }
-        course.steps.values_mut().for_each(|own| own.sort_by_key(|it| it.sent));
+        course
+            .steps
+            .values_mut()
+            .for_each(|own| own.sort_by_key(|step| step.sent));
         let mut periods = FaultPeriods::default();
         for event in events {
             periods.apply_event(event);
@@ -153,7 +160,7 @@ impl<'a> Course<'a> {
             let is_own = |(at, why): &&(splitbrain_core::event::Position, ReignEndReason)| {
                 let event = run.events.get(at.index as usize);
                 (*why != ReignEndReason::Died && !shape.follows_writes())
-                    || event.is_some_and(|it| matches!(it.body, Body::Exited { .. }))
+                    || event.is_some_and(|event| matches!(event.body, Body::Exited { .. }))
             };
             // A reign that only writes show lasts until its host has been idle, but ends with the last of them.
             let until = reign.definitely_led_until().time;
@@ -235,7 +242,7 @@ impl<'a> Course<'a> {
     pub fn has_lock(&self) -> bool {
         let deploy = &self.plan.deploy;
         let hosts = &self.run.header.hosts;
-        let judges_writes = |it: &splitbrain_core::Verdict| it.checker == Guarantee::DurableWrites.name();
+        let judges_writes = |verdict: &splitbrain_core::Verdict| verdict.checker == Guarantee::DurableWrites.name();
         let has_servers = hosts.iter().any(|host| host.role == HostRole::Candidate) && !self.servers.is_empty();
         (has_servers || !deploy.shared.is_empty())
             && !deploy.has_clients()
@@ -252,7 +259,7 @@ impl<'a> Course<'a> {
     /// Returns the longest double work that the checkers have proven.
     pub fn double_work(&self) -> Option<Nanos> {
         let mut figures = self.run.verdicts.iter().flat_map(|verdict| &verdict.measurements);
-        let longest = figures.find(|it| it.name == "longest double work" && it.value > 0.0)?;
+        let longest = figures.find(|figure| figure.name == "longest double work" && figure.value > 0.0)?;
         Some(Nanos((longest.value * 1e9) as u64))
     }
 
@@ -261,12 +268,15 @@ impl<'a> Course<'a> {
     pub fn overlap(&self, a: &Reign, b: &Reign) -> Nanos {
         let from = a.from.max(b.from);
         let to = a.until.min(b.until);
-        let is_own = |it: &&Anomaly| {
-            it.hosts.len() == 2 && it.hosts.contains(&a.host) && it.hosts.contains(&b.host) && it.from == from
+        let is_own = |anomaly: &&Anomaly| {
+            anomaly.hosts.len() == 2
+                && anomaly.hosts.contains(&a.host)
+                && anomaly.hosts.contains(&b.host)
+                && anomaly.from == from
         };
         let anomalies = self.run.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
-        let stated = anomalies.filter(is_own).find_map(|it| it.overlap);
-        stated.map_or(to - from, |it| it.running)
+        let stated = anomalies.filter(is_own).find_map(|anomaly| anomaly.overlap);
+        stated.map_or(to - from, |overlap| overlap.running)
     }
 
     /// Returns a share of the lease.
@@ -352,10 +362,13 @@ impl<'a> Course<'a> {
         let name = |host: &Name| {
             deploy
                 .server_kind_of(*host)
-                .map(|it| it.name)
+                .map(|kind| kind.name)
                 .or(deploy.server_system.clone())
         };
-        let forgets = self.servers.iter().all(|it| name(it).as_ref().is_some_and(is_volatile));
+        let forgets = self
+            .servers
+            .iter()
+            .all(|server| name(server).as_ref().is_some_and(is_volatile));
         match &fault.action {
             Action::Pause { .. } if is_all => Effect::Silence,
             Action::Kill { .. } if is_all && forgets && fault.duration() < self.lease => Effect::LosesLock,
@@ -379,7 +392,7 @@ impl<'a> Course<'a> {
         let has_peer = |host: &Name| {
             self.servers
                 .iter()
-                .any(|it| !hosts.contains(it) && kind(it) == kind(host))
+                .any(|server| !hosts.contains(server) && kind(server) == kind(host))
         };
         hosts.len() * 2 < self.servers.len() && hosts.iter().all(has_peer)
     }

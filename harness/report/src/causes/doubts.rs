@@ -41,7 +41,7 @@ pub(super) fn of(runs: &[(&str, &Reading)], free: &[Found], shown: &[&Cause]) ->
 
 fn describe(clue: &Clue, reading: &Reading, shown: &[&Cause]) -> Option<Doubt> {
     let ambiguity = CATALOGUE.ambiguity(clue.fact);
-    let open = ambiguity.filter(|it| !(it.without_witness && reading.has_grants));
+    let open = ambiguity.filter(|ambiguity| !(ambiguity.without_witness && reading.has_grants));
     let alone = CATALOGUE.identified_by(clue.fact);
     let suspects = shown.iter().filter(|cause| cause.produces(clue));
     let mut names: Vec<_> = suspects.map(|cause| cause.name.clone()).collect();
@@ -54,7 +54,7 @@ fn describe(clue: &Clue, reading: &Reading, shown: &[&Cause]) -> Option<Doubt> {
     };
     for name in open
         .iter()
-        .flat_map(|it| &it.possible)
+        .flat_map(|ambiguity| &ambiguity.possible)
         .chain(alone.map(|(cause, _)| &cause.name))
     {
         if !names.contains(name) {
@@ -62,7 +62,7 @@ fn describe(clue: &Clue, reading: &Reading, shown: &[&Cause]) -> Option<Doubt> {
         }
     }
     let seen = ambiguity
-        .map(|it| &it.evidence)
+        .map(|ambiguity| &ambiguity.evidence)
         .or(alone.map(|(_, rule)| &rule.evidence))?;
     Some(Doubt {
         names,

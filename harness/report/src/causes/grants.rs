@@ -14,7 +14,10 @@ fn holds<'a>(course: &'a Course) -> impl DoubleEndedIterator<Item = &'a Hold<'a>
 }
 
 fn renewals(grant: &Grant) -> impl DoubleEndedIterator<Item = Nanos> {
-    let own = grant.events.iter().filter(|(_, it)| it.change == LockChange::Renewed);
+    let own = grant
+        .events
+        .iter()
+        .filter(|(_, event)| event.change == LockChange::Renewed);
     own.map(|(at, _)| at.time)
 }
 
@@ -44,7 +47,7 @@ pub(super) fn lease(course: &Course) -> Option<Nanos> {
             .grant
             .events
             .iter()
-            .filter(|(_, it)| it.change != LockChange::Found);
+            .filter(|(_, event)| event.change != LockChange::Found);
         let granted = events.find_map(|(_, event)| event.ttl)?;
         // A program can take more time for its start than it renews.
         let renewed = events.filter_map(|(_, event)| event.ttl).max();
@@ -112,7 +115,9 @@ pub(super) fn without_grant(course: &Course, claim: &Reign, other: &Reign) -> Op
     let started = course.start_of(claim.host, claim.from);
     let mut grants = course.grants.grants().iter();
     let may_be_own = |grant: &Grant| {
-        grant.holder.is_none_or(|it| it == claim.host) && grant.until() >= started && began(grant) <= from + NEAR
+        grant.holder.is_none_or(|holder| holder == claim.host)
+            && grant.until() >= started
+            && began(grant) <= from + NEAR
     };
     let is_proven = !grants.clone().any(may_be_own) && was_watched(course, claim.from + SLACK, from + NEAR);
     let lasts = |grant: &&Grant| began(grant) <= from + SLACK && from + NEAR <= grant.confirmed.time.min(to);
@@ -151,7 +156,7 @@ pub(super) fn of_loss(course: &Course, old: &Reign, new: &Reign) -> Option<Clue>
     };
     let since = fault.to.max(grant.from().time);
     let is_due = since + holds(course).filter_map(period).min()? + SLACK < at.time;
-    let own = holds(course).filter(|hold| hold.holder.is_none_or(|it| it == old.host));
+    let own = holds(course).filter(|hold| hold.holder.is_none_or(|holder| holder == old.host));
     let has_renewed = own
         .flat_map(|hold| renewals(hold.grant))
         .any(|time| fault.to < time && time <= at.time);

@@ -63,7 +63,7 @@ pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
     let mut explained = Vec::new();
     for cause in &CATALOGUE.causes {
         let is_decisive = |(run, clue): &Found| {
-            (cause.kind != CauseKind::Limit || has_only_limits(*run)) && !shown.iter().any(|it| it.produces(clue))
+            (cause.kind != CauseKind::Limit || has_only_limits(*run)) && !shown.iter().any(|cause| cause.produces(clue))
         };
         let proofs: Vec<_> = cause
             .rules
@@ -104,8 +104,10 @@ fn goes_with_limit(fact: Fact) -> bool {
     CATALOGUE
         .causes
         .iter()
-        .any(|it| it.kind == CauseKind::Limit && it.covers(fact))
-        || CATALOGUE.ambiguity(fact).is_some_and(|it| it.follows_limit)
+        .any(|cause| cause.kind == CauseKind::Limit && cause.covers(fact))
+        || CATALOGUE
+            .ambiguity(fact)
+            .is_some_and(|ambiguity| ambiguity.follows_limit)
 }
 
 impl Cause {
@@ -125,13 +127,15 @@ impl Cause {
         let settings = settings.map(|(library, advice)| format!("{library}: {}", fill(advice)));
         let write = clue.protocol.and_then(|protocol| self.writes.get(&protocol));
         let neutral = self.without_lock.as_ref().filter(|_| !reading.has_seen_lock);
-        let title = neutral.and_then(|it| it.title.as_ref()).unwrap_or(&self.title);
+        let title = neutral
+            .and_then(|neutral| neutral.title.as_ref())
+            .unwrap_or(&self.title);
         Diagnosis {
             name: self.name.clone(),
             kind: self.kind,
             title: title.clone(),
             evidence: fill(&rule.evidence),
-            remedy: fill(neutral.map_or(remedy, |it| &it.remedy)),
+            remedy: fill(neutral.map_or(remedy, |neutral| &neutral.remedy)),
             settings: settings.chain(write.cloned()).collect(),
             sequence: reading.sequence.clone().filter(|_| clue.is_harm),
             rows,

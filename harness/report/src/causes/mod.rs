@@ -76,29 +76,40 @@ impl Reading {
             return Reading::default();
         }
         let findings = group_anomalies(&run.header.promises, run.verdicts);
-        let (of_locks, mut others): (Vec<&NumberedAnomaly>, Vec<_>) =
-            findings.iter().flat_map(|it| it.anomalies()).partition(|it| {
+        let (of_locks, mut others): (Vec<&NumberedAnomaly>, Vec<_>) = findings
+            .iter()
+            .flat_map(|finding| finding.anomalies())
+            .partition(|numbered| {
                 use Guarantee::{BoundedExpiry, LockExpiry, LockOwner};
-                matches!(it.guarantee(), LockOwner | LockExpiry | BoundedExpiry)
+                matches!(numbered.guarantee(), LockOwner | LockExpiry | BoundedExpiry)
             });
         // A pattern that misses the step-down makes each old leader seem to go on.
         let doubts_claims = run
             .verdicts
             .iter()
-            .any(|it| it.checker == SIGNALS && it.validity == Validity::Unknown);
-        others.retain(|it| {
+            .any(|verdict| verdict.checker == SIGNALS && verdict.validity == Validity::Unknown);
+        others.retain(|numbered| {
             !doubts_claims
                 || !matches!(
-                    it.anomaly.guarantee.family(),
+                    numbered.anomaly.guarantee.family(),
                     Guarantee::Exclusion | Guarantee::StepDown
                 )
         });
-        let of_caught_writes: Vec<_> = others.iter().filter_map(|it| caught_writes::clue(run, it)).collect();
-        others.retain(|it| caught_writes::clue(run, it).is_none());
-        let mut anomalies: Vec<_> = others.into_iter().map(|it: &NumberedAnomaly| it.anomaly).collect();
+        let of_caught_writes: Vec<_> = others
+            .iter()
+            .filter_map(|numbered| caught_writes::clue(run, numbered))
+            .collect();
+        others.retain(|numbered| caught_writes::clue(run, numbered).is_none());
+        let mut anomalies: Vec<_> = others
+            .into_iter()
+            .map(|numbered: &NumberedAnomaly| numbered.anomaly)
+            .collect();
         // A correct leader overlaps briefly with its successor. This matters only if a write has shown it.
-        let has_writes = anomalies.iter().any(|it| it.guarantee == Guarantee::OrderedEffects);
-        anomalies.retain(|it| it.severity == Severity::Violation || !it.is_brief_overlap() || has_writes);
+        let has_writes = anomalies
+            .iter()
+            .any(|anomaly| anomaly.guarantee == Guarantee::OrderedEffects);
+        anomalies
+            .retain(|anomaly| anomaly.severity == Severity::Violation || !anomaly.is_brief_overlap() || has_writes);
         let key = anomalies.iter().find_map(|anomaly| key_of(run, anomaly));
         anomalies.retain(|anomaly| key_of(run, anomaly).is_none_or(|own| Some(own) == key));
         let mut log = GrantLog::default();
@@ -110,35 +121,37 @@ impl Reading {
             Course::new(run, &log, run.events, &run.facts().timeline.reigns)
         };
         // What follows from a blamed step needs no further cause.
-        let blamed = anomalies.iter().find_map(|it| Some((*it, steps::clue(&course, it)?)));
+        let blamed = anomalies
+            .iter()
+            .find_map(|anomaly| Some((*anomaly, steps::clue(&course, anomaly)?)));
         let sequence = blamed
             .iter()
             .map(|(anomaly, _)| anomaly)
             .chain(&anomalies)
             .next()
             .and_then(|anomaly| Sequence::of(&course, anomaly));
-        let is_later = |it: &Anomaly| {
+        let is_later = |anomaly: &Anomaly| {
             blamed
                 .as_ref()
-                .is_some_and(|(first, _)| first.from <= it.to + course::SLACK)
+                .is_some_and(|(first, _)| first.from <= anomaly.to + course::SLACK)
         };
-        let unblamed = anomalies.iter().filter(|it| !is_later(it));
+        let unblamed = anomalies.iter().filter(|anomaly| !is_later(anomaly));
         let mut clues: Vec<_> = unblamed.flat_map(|anomaly| clues_of(&course, anomaly)).collect();
-        let of_request = |it: &&NumberedAnomaly| {
-            grants::of_request(&course, it.guarantee(), it.anomaly).or_else(|| unexplained(&course))
+        let of_request = |numbered: &&NumberedAnomaly| {
+            grants::of_request(&course, numbered.guarantee(), numbered.anomaly).or_else(|| unexplained(&course))
         };
         clues.extend(
             of_locks
                 .iter()
-                .filter(|it| !is_later(it.anomaly))
+                .filter(|numbered| !is_later(numbered.anomaly))
                 .filter_map(of_request),
         );
         clues.extend(blamed.iter().map(|(_, clue)| clue.clone()));
         clues.extend(of_caught_writes);
         clues.iter_mut().for_each(|clue| clue.is_harm = true);
         clues.extend(handovers::clues(&course));
-        anomalies.retain(|it| it.guarantee != Guarantee::OrderedEffects);
-        anomalies.extend(of_locks.iter().map(|it| it.anomaly));
+        anomalies.retain(|anomaly| anomaly.guarantee != Guarantee::OrderedEffects);
+        anomalies.extend(of_locks.iter().map(|numbered| numbered.anomaly));
         Reading {
             clues,
             has_grants: !course.locks.is_empty(),

@@ -85,7 +85,10 @@ fn unelected_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue
         gave_up: None,
         ended: until,
     };
-    let mut leaders = course.reigns.iter().filter(|it| it.host != host && it.from <= from);
+    let mut leaders = course
+        .reigns
+        .iter()
+        .filter(|reign| reign.host != host && reign.from <= from);
     grants::without_grant(course, &work, leaders.next_back()?)
 }
 
@@ -135,7 +138,7 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
         let has_led = course
             .reigns
             .iter()
-            .any(|it| it.host == claim.host && it.from < claim.from);
+            .any(|reign| reign.host == claim.host && reign.from < claim.from);
         if has_led && course.start_of(claim.host, claim.from) + SLACK * 2 > claim.from {
             return None;
         }
@@ -155,7 +158,7 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
     let previous = course
         .reigns
         .iter()
-        .rfind(|it| it.host == claim.host && it.from < claim.from)?;
+        .rfind(|reign| reign.host == claim.host && reign.from < claim.from)?;
     // If the other host steps down soon, the claim may have taken the lock from it.
     let lasts = claim.until.min(other.until) - claim.from > course.notice();
     if previous.from < started {
@@ -185,10 +188,10 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
 /// neither an earlier reign without a rival, nor requests that show the race.
 fn race(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     let since = old.from - course.notice();
-    let mut earlier = course.reigns.iter().filter(|it| it.from < old.from);
+    let mut earlier = course.reigns.iter().filter(|reign| reign.from < old.from);
     let is_alone = |reign: &Reign| {
-        let mut others = course.reigns.iter().filter(|it| it.host != reign.host);
-        others.all(|it| it.until < reign.from || reign.until < it.from)
+        let mut others = course.reigns.iter().filter(|other| other.host != reign.host);
+        others.all(|other| other.until < reign.from || reign.until < other.from)
     };
     let was_elected_fairly = |reign: &Reign| {
         let mut hits = course.hits(reign.host, since, new.from).into_iter();
@@ -228,7 +231,10 @@ fn may_have_lapsed(course: &Course, reign: &Reign, time: Nanos) -> bool {
             course.start_of(host, end) < since && course.hits(host, since, end).is_empty()
         };
         (own.from == reign.from || own.from + course.share(150) <= own.until.min(time))
-            && course.reigns.iter().all(|it| it.from <= own.from || end <= it.from)
+            && course
+                .reigns
+                .iter()
+                .all(|reign| reign.from <= own.from || end <= reign.from)
             && course.candidates().any(|host| host != own.host && is_ready(host))
     };
     course.locks.is_empty() && time - reign.from >= course.share(80) && !course.reigns.iter().any(kept_standby_out)
@@ -239,12 +245,12 @@ fn of_holders(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let mut own = course
         .reigns
         .iter()
-        .filter(|it| anomaly.hosts.contains(&it.host) && anomaly.from <= it.ended);
-    let new = own.clone().rfind(|it| it.from <= anomaly.from + SLACK)?;
-    let is_hit = |it: &&Reign| !course.hits(it.host, new.from - course.notice(), new.from).is_empty();
+        .filter(|reign| anomaly.hosts.contains(&reign.host) && anomaly.from <= reign.ended);
+    let new = own.clone().rfind(|reign| reign.from <= anomaly.from + SLACK)?;
+    let is_hit = |reign: &&Reign| !course.hits(reign.host, new.from - course.notice(), new.from).is_empty();
     let old = own.find(is_hit)?;
-    let is_only = !own.any(|it| it.from <= new.from && is_hit(&it));
-    let is_first = course.reigns.iter().filter(|it| it.from < new.from).count() == course.shape.holders();
+    let is_only = !own.any(|reign| reign.from <= new.from && is_hit(&reign));
+    let is_first = course.reigns.iter().filter(|reign| reign.from < new.from).count() == course.shape.holders();
     (is_only && is_first && old.from < new.from && course.has_lock()).then(|| overstay(course, old, new))?
 }
 
@@ -394,7 +400,7 @@ fn without_lock(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     let mut active = course
         .faults
         .iter()
-        .filter(|it| it.from <= new.from && new.from <= it.to);
+        .filter(|fault| fault.from <= new.from && new.from <= fault.to);
     let cut = active.find(|fault| Course::cuts_off(fault, old.host, [new.host].into_iter()))?;
     let is_vrrp = super::terms::stack(course.run).contains("keepalived");
     is_vrrp.then(|| clue(Fact::TwoRouters, cut))

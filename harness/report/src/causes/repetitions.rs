@@ -50,7 +50,7 @@ fn stall_before(course: &Course, job: &Job, other: &Job) -> Option<Nanos> {
         course
             .steps
             .get(&job.host)
-            .map(|own| own.iter().any(|it| wait.contains(&it.sent)))
+            .map(|own| own.iter().any(|step| wait.contains(&step.sent)))
     };
     let is_stalled = cut.duration() >= course.lease && !has_asked(job)? && has_asked(other)?;
     is_stalled.then(|| job.from - cut.from)
@@ -68,7 +68,7 @@ fn frozen_in_lock(course: &Course, job: &Job) -> Option<Nanos> {
     let is_next = !course
         .jobs
         .iter()
-        .any(|it| it.host == job.host && (at.time..job.from).contains(&it.from));
+        .any(|other| other.host == job.host && (at.time..job.from).contains(&other.from));
     is_next.then_some(at.time)
 }
 
@@ -76,18 +76,18 @@ fn frozen_in_lock(course: &Course, job: &Job) -> Option<Nanos> {
 fn deleted_claim(course: &Course, first: &Job, second: &Job) -> Option<Nanos> {
     let own = course.steps.get(&first.host)?;
     let other = course.steps.get(&second.host)?;
-    let is_claim = |it: &StepEvent, job: &Job, key: &str| {
-        let is_near = (job.from - SLACK..=job.from).contains(&it.sent);
-        is_near && it.object() == key && it.command().starts_with("SET") && it.may_change()
+    let is_claim = |step: &StepEvent, job: &Job, key: &str| {
+        let is_near = (job.from - SLACK..=job.from).contains(&step.sent);
+        is_near && step.object() == key && step.command().starts_with("SET") && step.may_change()
     };
     let mut ends = own
         .iter()
-        .filter(|it| it.command() == "DEL" && (first.from - SLACK..second.from).contains(&it.sent));
+        .filter(|step| step.command() == "DEL" && (first.from - SLACK..second.from).contains(&step.sent));
     let lasted = ends.find_map(|end| {
         let begin = own
             .iter()
-            .rfind(|it| it.sent < end.sent && is_claim(it, first, end.object()))?;
-        let next = other.iter().rfind(|it| is_claim(it, second, end.object()))?;
+            .rfind(|step| step.sent < end.sent && is_claim(step, first, end.object()))?;
+        let next = other.iter().rfind(|step| is_claim(step, second, end.object()))?;
         (end.ended < next.sent).then(|| end.sent - begin.sent)
     });
     lasted.filter(|_| first.host != second.host && !has_race_before(course, second.from))
@@ -126,7 +126,7 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     let has_timers = serial_numbers::may_be_ticks(course);
     let (fact, time) = match lock.filter(|_| is_fault_free && has_timers) {
         Some(lasted) => (Fact::JobLockEnded, lasted),
-        None => (fact.filter(|it| has_timers || *it != Fact::JobRepeatedLate)?, gap),
+        None => (fact.filter(|fact| has_timers || *fact != Fact::JobRepeatedLate)?, gap),
     };
     let late = first.finished.unwrap_or_default() - second.from;
     Some(
@@ -221,7 +221,7 @@ fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
     let is_fault_free = |since| {
         [first, second]
             .iter()
-            .all(|it| course.hits(it.host, since, second.from).is_empty())
+            .all(|job| course.hits(job.host, since, second.from).is_empty())
     };
     // An earlier fault can have left two schedulers, which repeat each job for a while.
     let is_alone = || {
@@ -230,7 +230,7 @@ fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
             others().rfind(|job| job.from < first.from),
             others().find(|job| job.from > second.from),
         ];
-        let ran_once = |job: &Job| course.jobs.iter().filter(|it| it.key == job.key).count() == 1;
+        let ran_once = |job: &Job| course.jobs.iter().filter(|other| other.key == job.key).count() == 1;
         neighbours.into_iter().all(|job| job.is_some_and(ran_once))
     };
     // A job that has been repeated before has another flaw, which can also explain this.
@@ -259,7 +259,7 @@ fn repeats_most_without_fault(course: &Course) -> bool {
 /// Returns `true` if most jobs have run twice since the end of a fault of one of the two hosts, and not before it.
 fn repeats_since_fault(course: &Course, first: &Job, second: &Job) -> bool {
     let hits = [first, second]
-        .map(|it| course.hits(it.host, Nanos::ZERO, first.from))
+        .map(|job| course.hits(job.host, Nanos::ZERO, first.from))
         .concat();
     let split = |time: Nanos| course.jobs.split_at(course.jobs.partition_point(|job| job.from < time));
     hits.iter().any(|(_, fault)| {
@@ -290,10 +290,16 @@ fn while_running(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &F
 
 /// Returns `true` if the words of the line `job` say that the work is done. No later fault has then interrupted it.
 fn logs_only_results(course: &Course) -> bool {
-    let signal = course.plan.deploy.judged_signal().filter(|it| it.finished.is_none());
-    let pattern = signal.and_then(|it| it.job.as_deref()).unwrap_or_default();
-    let is_result = |word: &str| RESULTS.split(' ').any(|it| word.eq_ignore_ascii_case(it));
-    pattern.split(|it: char| !it.is_alphabetic()).any(is_result)
+    let signal = course
+        .plan
+        .deploy
+        .judged_signal()
+        .filter(|signal| signal.finished.is_none());
+    let pattern = signal.and_then(|signal| signal.job.as_deref()).unwrap_or_default();
+    let is_result = |word: &str| RESULTS.split(' ').any(|result| word.eq_ignore_ascii_case(result));
+    pattern
+        .split(|character: char| !character.is_alphabetic())
+        .any(is_result)
 }
 
 /// Explains the repetition of a job that a fault has broken off, or that had ended.
@@ -313,10 +319,12 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
     let is_isolated = matches!(hits, [(Effect::Silence, fault)] if course.effect(fault, second.host).is_none());
     Some(match () {
         () if logs_only_results(course) => Fact::JobRepeatedAfterFault,
-        () if has(|it| it == Effect::Killed) => Fact::JobInterrupted,
+        () if has(|effect| effect == Effect::Killed) => Fact::JobInterrupted,
         // A paused worker keeps its lock for a while.
-        () if has(|it| it == Effect::Paused) && second.from - first.from >= course.share(50) => Fact::JobInterrupted,
-        () if first.finished.is_none() && has(|it| it == Effect::Terminated) => Fact::JobInterrupted,
+        () if has(|effect| effect == Effect::Paused) && second.from - first.from >= course.share(50) => {
+            Fact::JobInterrupted
+        }
+        () if first.finished.is_none() && has(|effect| effect == Effect::Terminated) => Fact::JobInterrupted,
         () if is_broken_off && has(is_cut) && !has_restarted => Fact::JobNotRecorded,
         () if is_broken_off && (has_restarted || second.finished.is_some()) => Fact::JobInterrupted,
         // Such a run may have had no lock at all.

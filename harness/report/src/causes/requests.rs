@@ -37,8 +37,9 @@ pub(super) fn of_order(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     };
     let started = course.start_of(host, write.sent);
     let mut all = course.run.events.iter().filter_map(|event| event.write());
-    let is_old = all.any(|(own, it)| {
-        (own, it.token, &it.key) == (host, write.token, &write.key) && (started..before.sent).contains(&it.sent)
+    let is_old = all.any(|(own, other)| {
+        (own, other.token, &other.key) == (host, write.token, &write.key)
+            && (started..before.sent).contains(&other.sent)
     });
     let is_new = |reign: &Reign| reign.host == host && (before.sent..write.sent + SLACK).contains(&reign.from);
     let was_elected = course.reigns.iter().any(is_new) && !(is_old && course.shape.follows_writes());

@@ -59,15 +59,15 @@ fn request(host: Name, step: &StepEvent) -> Message {
 /// Returns the first change among the close requests of `host` before `time`, and the request on which it rests.
 fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
     let own = course.steps.get(&host).into_iter().flatten().rev();
-    let recent = own.skip_while(|it| it.sent > time);
+    let recent = own.skip_while(|step| step.sent > time);
     let mut next = time;
-    let close = recent.take_while(|it| {
+    let close = recent.take_while(|step| {
         let gap = course.share(if next == time { 10 } else { 5 });
-        std::mem::replace(&mut next, it.sent) <= it.sent + gap && time <= it.sent + course.share(20)
+        std::mem::replace(&mut next, step.sent) <= step.sent + gap && time <= step.sent + course.share(20)
     });
-    let is_disturbed = course.caught_steps.0.values().any(|it| it.host() == Some(host));
+    let is_disturbed = course.caught_steps.0.values().any(|catch| catch.host() == Some(host));
     let first = close
-        .filter(|it| it.may_change() && !it.is_work && !is_disturbed)
+        .filter(|step| step.may_change() && !step.is_work && !is_disturbed)
         .last();
     let pair = first.map(|first| predecessor(course, host, first).into_iter().chain([first]));
     pair.into_iter().flatten().map(|step| request(host, step)).collect()
@@ -79,11 +79,13 @@ fn race_before(course: &Course, time: Nanos) -> Vec<Message> {
     for (host, own) in &course.steps {
         let recent: Vec<_> = own
             .iter()
-            .filter(|it| (time - course.notice()..time).contains(&it.sent))
+            .filter(|step| (time - course.notice()..time).contains(&step.sent))
             .collect();
-        for (position, read) in recent.iter().enumerate().filter(|(_, it)| it.reads) {
-            let next = recent[position + 1..].iter().find(|it| it.object() == read.object());
-            let change = next.filter(|it| !it.reads && !it.is_work && it.sent <= read.sent + course.share(20));
+        for (position, read) in recent.iter().enumerate().filter(|(_, step)| step.reads) {
+            let next = recent[position + 1..]
+                .iter()
+                .find(|step| step.object() == read.object());
+            let change = next.filter(|step| !step.reads && !step.is_work && step.sent <= read.sent + course.share(20));
             pairs.extend(change.map(|change| (*host, *read, *change)));
         }
     }
@@ -136,7 +138,7 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
             Disturbance::LateAnswer => ("answer held".into(), marked(released.time, "answer arrives".into())),
             Disturbance::NoAnswer => (own.answer.clone(), note(caught.time, *host, "loses its connection")),
         };
-        messages.extend(predecessor(course, *host, step).map(|it| request(*host, it)));
+        messages.extend(predecessor(course, *host, step).map(|earlier| request(*host, earlier)));
         messages.extend([marked(step.sent, first), last]);
     }
     messages
@@ -171,7 +173,10 @@ impl Sequence {
     /// Returns `None` if no request is known to matter.
     pub(super) fn of(course: &Course, anomaly: &Anomaly) -> Option<Sequence> {
         let mut messages = disturbances(course, anomaly);
-        let first = messages.iter().map(|it| Nanos((it.seconds * 1e9) as u64)).min();
+        let first = messages
+            .iter()
+            .map(|message| Nanos((message.seconds * 1e9) as u64))
+            .min();
         let is_near = |host: Name, time: Nanos| {
             let since = first.unwrap_or(anomaly.from - course.notice());
             (since..=anomaly.from + SLACK).contains(&time) && (first.is_some() || anomaly.hosts.contains(&host))
@@ -216,17 +221,17 @@ impl Sequence {
         messages.truncate(MAX_MESSAGES);
         messages
             .iter_mut()
-            .for_each(|it| it.seconds = (it.seconds * 100.0).round() / 100.0);
+            .for_each(|message| message.seconds = (message.seconds * 100.0).round() / 100.0);
         messages
             .iter()
-            .any(|it| !it.answer.is_empty())
+            .any(|message| !message.answer.is_empty())
             .then_some(Sequence(messages))
     }
 
     /// Returns the replicas. The servers are drawn after the first one.
     fn replicas(&self) -> Vec<&str> {
         let mut hosts = Vec::new();
-        for host in self.0.iter().map(|it| it.host.as_str()) {
+        for host in self.0.iter().map(|message| message.host.as_str()) {
             if !hosts.contains(&host) && hosts.len() < MAX_REPLICAS {
                 hosts.push(host);
             }
@@ -237,40 +242,40 @@ impl Sequence {
     /// Returns each message with its shortened texts, and with the number of its replica.
     fn rows(&self) -> impl Iterator<Item = (&Message, usize, String, String)> {
         let replicas = self.replicas();
-        self.0.iter().take(MAX_MESSAGES).filter_map(move |it| {
-            let lane = replicas.iter().position(|host| *host == it.host)?;
+        self.0.iter().take(MAX_MESSAGES).filter_map(move |message| {
+            let lane = replicas.iter().position(|host| *host == message.host)?;
             Some((
-                it,
+                message,
                 lane,
-                truncate_text(&it.text, MAX_TEXT),
-                truncate_text(&it.answer, MAX_TEXT),
+                truncate_text(&message.text, MAX_TEXT),
+                truncate_text(&message.answer, MAX_TEXT),
             ))
         })
     }
 
     /// Draws the first replica on the left of the servers, and the others on the right.
     pub(crate) fn to_text(&self) -> String {
-        let name = |it: &Message| truncate_text(&it.host, MAX_TEXT);
+        let name = |message: &Message| truncate_text(&message.host, MAX_TEXT);
         let rows: Vec<_> = self
             .rows()
-            .map(|(it, lane, text, answer)| {
-                let arrow = match (answer.is_empty(), it.is_disturbed) {
+            .map(|(message, lane, text, answer)| {
+                let arrow = match (answer.is_empty(), message.is_disturbed) {
                     (true, _) => ["", ""],
                     (_, true) => [" ~~>", "<~~ "],
                     (_, false) => [" -->", "<-- "],
                 };
                 match lane {
                     0 => (
-                        it.seconds,
-                        format!("{} {text}{}", name(it), arrow[0]),
+                        message.seconds,
+                        format!("{} {text}{}", name(message), arrow[0]),
                         answer,
                         String::new(),
                     ),
                     _ => (
-                        it.seconds,
+                        message.seconds,
                         String::new(),
                         answer,
-                        format!("{}{} {text}", arrow[1], name(it)),
+                        format!("{}{} {text}", arrow[1], name(message)),
                     ),
                 }
             })

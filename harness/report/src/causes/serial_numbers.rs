@@ -14,7 +14,12 @@ fn first_number<'a>(course: &'a Course) -> Option<&'a str> {
 }
 
 pub(super) fn has_random_ids(course: &Course) -> bool {
-    let is_uuid = |key: &str| key.len() == 36 && key.chars().all(|it| it == '-' || it.is_ascii_hexdigit());
+    let is_uuid = |key: &str| {
+        key.len() == 36
+            && key
+                .chars()
+                .all(|character| character == '-' || character.is_ascii_hexdigit())
+    };
     course.jobs.iter().all(|job| is_uuid(&job.key))
 }
 
@@ -34,7 +39,7 @@ pub(super) fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
 /// has gone back repeats all later numbers, whoever takes them.
 fn origin<'a>(course: &'a Course, job: &Job) -> Option<(&'a Job, &'a Job)> {
     let repetition = |number: u64| {
-        let mut runs = course.jobs.iter().filter(|it| it.key.parse() == Ok(number));
+        let mut runs = course.jobs.iter().filter(|job| job.key.parse() == Ok(number));
         runs.next().zip(runs.next())
     };
     (0..job.key.parse().ok()?).rev().map_while(repetition).last()
@@ -48,10 +53,10 @@ fn restart(course: &Course, start: &str, first: &Job, second: &Job) -> Option<Cl
     let mut between = course
         .faults
         .iter()
-        .filter(|it| (first.from..again.from).contains(&it.from));
-    let is_replica = |host: Name| course.candidates().any(|it| it == host);
+        .filter(|fault| (first.from..again.from).contains(&fault.from));
+    let is_replica = |host: Name| course.candidates().any(|candidate| candidate == host);
     let kill = between
-        .find(|it| matches!(&it.action, Action::Kill { hosts, .. } if !hosts.iter().copied().any(is_replica)))?;
+        .find(|fault| matches!(&fault.action, Action::Kill { hosts, .. } if !hosts.iter().copied().any(is_replica)))?;
     Some(Clue::new(Fact::NumbersRestarted, second.host).about(&kill.description))
 }
 

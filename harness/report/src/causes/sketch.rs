@@ -87,9 +87,12 @@ impl Sketch {
             seconds: span(course.end, course.end)[0],
             lanes: hosts.into_iter().take(MAX_LANES).map(lane).collect(),
             faults: faults
-                .map(|it| (truncate_text(&it.description, 80), span(it.from, it.to)))
+                .map(|fault| (truncate_text(&fault.description, 80), span(fault.from, fault.to)))
                 .collect(),
-            anomalies: merged(anomalies.iter().map(|it| (start(course, it), it.to)), Nanos::ZERO),
+            anomalies: merged(
+                anomalies.iter().map(|anomaly| (start(course, anomaly), anomaly.to)),
+                Nanos::ZERO,
+            ),
         }
     }
 

@@ -13,10 +13,12 @@ use std::collections::BTreeSet;
 /// Returns the request on which `request` rests: the latest read of its object, or else the one directly before it.
 pub(super) fn predecessor<'a>(course: &'a Course, host: Name, request: &StepEvent) -> Option<&'a StepEvent> {
     let own = course.steps.get(&host)?;
-    let before = own[..own.partition_point(|it| it.sent < request.sent)].iter().rev();
-    let recent = before.take_while(|it| request.sent <= it.sent + course.share(10) && it.step != request.step);
-    let mut recent = recent.filter(|it| !it.is_work);
-    let check = recent.clone().find(|it| it.reads && it.object() == request.object());
+    let before = own[..own.partition_point(|step| step.sent < request.sent)].iter().rev();
+    let recent = before.take_while(|step| request.sent <= step.sent + course.share(10) && step.step != request.step);
+    let mut recent = recent.filter(|step| !step.is_work);
+    let check = recent
+        .clone()
+        .find(|step| step.reads && step.object() == request.object());
     check.or_else(|| recent.next())
 }
 
@@ -26,17 +28,22 @@ fn middle(anomaly: &Anomaly) -> Nanos {
 
 /// Returns the latest change of `host` up to `request` on an object for which the others still asked at the end.
 fn kept_lock<'a>(course: &'a Course, host: Name, request: &StepEvent, anomaly: &Anomaly) -> Option<&'a StepEvent> {
-    let asked = course.steps.values().flatten().filter(|it| it.sent >= middle(anomaly));
+    let asked = course
+        .steps
+        .values()
+        .flatten()
+        .filter(|step| step.sent >= middle(anomaly));
     let asked: BTreeSet<_> = asked.map(StepEvent::object).collect();
-    let own = course.steps.get(&host)?.iter().filter(|it| it.sent <= request.sent);
-    let mut changes = own.filter(|it| !it.reads && !it.is_work && !it.is_commit() && it.outcome == WriteOutcome::Ok);
-    changes.rfind(|it| asked.contains(it.object()))
+    let own = course.steps.get(&host)?.iter().filter(|step| step.sent <= request.sent);
+    let mut changes =
+        own.filter(|step| !step.reads && !step.is_work && !step.is_commit() && step.outcome == WriteOutcome::Ok);
+    changes.rfind(|change| asked.contains(change.object()))
 }
 
 /// Returns `true` if the object of `request` can decide who leads: some replica has read it, or was refused on it.
 fn is_contested(course: &Course, request: &StepEvent) -> bool {
     let mut all = course.steps.values().flatten();
-    all.any(|it| it.object() == request.object() && !it.may_change())
+    all.any(|step| step.object() == request.object() && !step.may_change())
 }
 
 /// Returns the change that has followed such a request at an earlier time.
@@ -82,9 +89,9 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
         .locks
         .iter()
         .flat_map(|lock| &lock.holds)
-        .any(|it| it.grant.events[0].1.permanent);
+        .any(|hold| hold.grant.events[0].1.permanent);
     let before = predecessor(course, *host, request);
-    let lacks_release = has_lasting_lock && before.is_none_or(|it| it.object() != request.object());
+    let lacks_release = has_lasting_lock && before.is_none_or(|earlier| earlier.object() != request.object());
     let is_in_lock = is_ended && (catch.fault.then.is_some() || course.shape.is_once() || lacks_release);
     let second = missing_change(course, request).filter(|_| is_vacancy && is_ended && course.shape.has_leaders());
     if let Some(second) = second.filter(|_| catch.fault.then.is_some()) {
@@ -98,14 +105,14 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     let earlier = lock.or(before);
     let is_refused = request.outcome == WriteOutcome::Fail;
     // A replica that works without leading has not taken the answer for a lease.
-    let mut reigns = course.reigns.iter().filter(|it| it.host == *host);
-    let claims = !course.shape.has_leaders() || reigns.any(|it| it.gave_up.unwrap_or(it.ended) > released);
+    let mut reigns = course.reigns.iter().filter(|reign| reign.host == *host);
+    let claims = !course.shape.has_leaders() || reigns.any(|reign| reign.gave_up.unwrap_or(reign.ended) > released);
     // Replicas that fail at each start do not wait for a lock. They refuse what the crash has left.
     let keep_failing = course.starts.iter().any(|(_, start)| *start >= middle(anomaly));
     // Such as a heartbeat. Its sender has waited as in any silence.
     let is_beside_lock = course.shape.has_leaders()
         && !request.is_work
-        && before.is_some_and(|it| it.object() != request.object())
+        && before.is_some_and(|earlier| earlier.object() != request.object())
         && !is_contested(course, request);
     let fact = match catch.fault.disturbance {
         _ if lock.is_some() && !keep_failing && !super::grants::all_expire(course) => Fact::CrashedInLock,
@@ -123,7 +130,7 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     Some(Clue {
         other: rival.filter(|rival| rival != host),
         protocol: Some(request.protocol),
-        earlier: earlier.map(|it| it.step.clone()).unwrap_or_default(),
+        earlier: earlier.map(|earlier| earlier.step.clone()).unwrap_or_default(),
         ..Clue::new(fact, *host)
             .lasting(released - caught.time)
             .about(&request.step)

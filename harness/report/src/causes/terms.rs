@@ -31,7 +31,7 @@ pub(super) fn stack(run: &Run) -> String {
     words.extend(
         plan.deploy
             .programs()
-            .flat_map(|it| [it.command.clone(), it.units.join(" ")]),
+            .flat_map(|program| [program.command.clone(), program.units.join(" ")]),
     );
     words.extend(run.header.versions.keys().cloned());
     words.extend(run.header.hosts.iter().map(|host| host.name.to_string()));
@@ -52,7 +52,9 @@ impl Terms {
         let signal = run.header.plan.deploy.judged_signal();
         let kind = || {
             let mut writes = run.events.iter().filter_map(|event| event.write());
-            writes.find(|(_, it)| it.is_work()).map(|(_, it)| it.kind.clone())
+            writes
+                .find(|(_, write)| write.is_work())
+                .map(|(_, write)| write.kind.clone())
         };
         Terms {
             lease: grants::lease(course).unwrap_or(course.lease),
@@ -94,7 +96,7 @@ impl Terms {
             "deposed" => self
                 .deposed
                 .as_ref()
-                .map_or("it".into(), |it| format!("'{}'", truncate_text(it, MAX_QUOTE))),
+                .map_or("it".into(), |line| format!("'{}'", truncate_text(line, MAX_QUOTE))),
             "host" => clue?.host.to_string(),
             "other" => clue?.other.map_or("another replica".into(), |other| other.to_string()),
             "time" => seconds(clue?.time),

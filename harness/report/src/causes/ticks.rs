@@ -20,7 +20,8 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Option<Vec<Clue>> {
         .get(*evidence.first()? as usize..=*evidence.last()? as usize)?;
     let host = events.first()?.body.reporter()?;
     if anomaly.guarantee.family() == Guarantee::ExactlyOnce && course.faults.is_empty() {
-        let is_repeated = |it: &&TickEvent| it.change == Some(TimeChange::Back) && it.step == TickStep::Alternative;
+        let is_repeated =
+            |event: &&TickEvent| event.change == Some(TimeChange::Back) && event.step == TickStep::Alternative;
         let repeated = events.iter().filter_map(tick).find(is_repeated)?;
         return Some(vec![Clue::new(Fact::JobInRepeatedHour, host).about(&repeated.tick)]);
     }
@@ -34,7 +35,7 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Option<Vec<Clue>> {
     let is_disturbed = course
         .faults
         .iter()
-        .any(|it| it.from <= due && due <= it.to + course.lease);
+        .any(|fault| fault.from <= due && due <= fault.to + course.lease);
     let fact = match missed.change {
         Some(TimeChange::Forward) if course.faults.is_empty() => Fact::TickInSkippedHour,
         None if is_disturbed && !course.plan.fault_kinds().contains(&FaultKind::Clock) => Fact::TickNotCaughtUp,

@@ -26,15 +26,15 @@ pub(super) fn of_early_turn(course: &Course, anomaly: &Anomaly) -> Option<Clue> 
             .map(|job| &job.from)
             .chain(course.work.values().flatten());
         let before = turns.filter(|at| **at + Nanos(period.0 / 2) < anomaly.from).max()?;
-        let pause = Some(anomaly.from - *before).filter(|it| *it * 2 > period * 3)?;
+        let pause = Some(anomaly.from - *before).filter(|gap| *gap * 2 > period * 3)?;
         return Some(Clue::new(Fact::TurnFollowedLateOne, *anomaly.hosts.first()?).lasting(pause));
     }
     let begins_now = |(host, start): &&(Name, Nanos)| {
         let first = course
             .steps
             .get(host)
-            .and_then(|own| own.iter().find(|it| it.sent >= *start));
-        first.is_some_and(|it| (anomaly.from - Nanos(period.0 / 4)..anomaly.to).contains(&it.sent))
+            .and_then(|own| own.iter().find(|step| step.sent >= *start));
+        first.is_some_and(|step| (anomaly.from - Nanos(period.0 / 4)..anomaly.to).contains(&step.sent))
     };
     let (host, _) = course.starts.iter().rfind(begins_now)?;
     Some(Clue::new(Fact::TurnFollowedStart, *host).lasting(anomaly.to - anomaly.from))

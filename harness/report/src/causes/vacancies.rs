@@ -115,7 +115,11 @@ fn free_lock(course: &Course, anomaly: &Anomaly, time: Nanos, is_during_fault: b
         .find(|host| is_ready(course, *host, from, time))?;
     // After an outage of the servers, the replicas may ask in vain.
     let mut hits = course.hits(host, Nanos::ZERO, time).into_iter();
-    let had_outage = hits.any(|(_, fault)| course.candidates().all(|it| course.effect(fault, it).is_some()));
+    let had_outage = hits.any(|(_, fault)| {
+        course
+            .candidates()
+            .all(|candidate| course.effect(fault, candidate).is_some())
+    });
     let is_left = !had_outage && grants::was_free(course, time) && course.shape.has_leaders();
     let key = course.locks.first().filter(|_| is_left)?.key;
     Some(Clue::new(Fact::LeftLockFree, host).lasting(course.notice()).about(key))
@@ -142,7 +146,10 @@ fn stays_out(course: &Course, host: Name, time: Nanos) -> Option<Clue> {
     if is_left_over(course, time) {
         return Some(Clue::new(Fact::Vacant, host));
     } else if has_stepped_down(course, host, time) {
-        let last = course.reigns.iter().rfind(|it| it.host == host && it.from < time)?;
+        let last = course
+            .reigns
+            .iter()
+            .rfind(|reign| reign.host == host && reign.from < time)?;
         return Some(Clue::new(Fact::StayedOutAfterLoss, host).lasting(time - last.ended));
     }
     let hits = course.hits(host, course.start_of(host, time), time);
@@ -162,11 +169,14 @@ fn has_lived(course: &Course, host: Name, time: Nanos) -> bool {
 fn without_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue> {
     let last = course.work.values().filter_map(|times| times.last()).max().copied();
     let last = last.or(course.jobs.last().map(|job| job.from))?;
-    let has_worked = course.work.get(&host).and_then(|it| it.last()) == Some(&last)
+    let has_worked = course.work.get(&host).and_then(|times| times.last()) == Some(&last)
         || course.jobs.last().is_some_and(|job| job.host == host);
     let hits = course.hits(host, last, last + course.lease);
     // After a further election, the work may also never have begun.
-    let is_same_reign = course.reigns.iter().all(|it| it.host != host || it.from <= last);
+    let is_same_reign = course
+        .reigns
+        .iter()
+        .all(|reign| reign.host != host || reign.from <= last);
     let is_idle = has_worked && is_same_reign && last <= anomaly.from && has_lived(course, host, last);
     let (_, fault) = hits.first().filter(|_| is_idle)?;
     Some(

@@ -22,14 +22,14 @@ pub(super) fn of_effects(course: &Course, severity: Severity) -> Vec<Clue> {
     let goes_on = course
         .reigns
         .iter()
-        .find(|it| it.gave_up.is_some() && surplus(it.host) >= MANY_TURNS);
+        .find(|reign| reign.gave_up.is_some() && surplus(reign.host) >= MANY_TURNS);
     let goes_on = goes_on.filter(|_| !has_rivals && course.has_lock() && course.work.is_empty());
     let mut clues: Vec<_> = goes_on
         .and_then(|reign| {
             let next = course
                 .reigns
                 .iter()
-                .find(|it| it.host != reign.host && it.from > reign.from)?;
+                .find(|other| other.host != reign.host && other.from > reign.from)?;
             let is_in_time = reign.until <= next.from + SLACK;
             let clue = Clue::new(Fact::WroteAfterStepDown, reign.host).beside(next.host, Nanos::ZERO);
             is_in_time.then(|| clue.about(surplus(reign.host).to_string()))
@@ -67,7 +67,7 @@ fn loser(course: &Course, anomaly: &Anomaly) -> Option<Name> {
     let mut leaders = course
         .reigns
         .iter()
-        .filter(|it| it.from <= anomaly.from && anomaly.from <= it.ended);
+        .filter(|reign| reign.from <= anomaly.from && anomaly.from <= reign.ended);
     let leader = leaders.next().filter(|_| leaders.next().is_none())?;
     Some(leader.host).filter(|host| anomaly.hosts.contains(host))
 }
@@ -79,7 +79,12 @@ pub(super) fn of_loss(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let to = anomaly.to;
     let loses_files = |fault: &Fault| match &fault.action {
         Action::Kill { unsynced, .. } => !unsynced.survive_kill(),
-        action => matches!(action, Action::Disk { .. }) || action.impairment().is_some_and(|it| !it.is_of_network()),
+        action => {
+            matches!(action, Action::Disk { .. })
+                || action
+                    .impairment()
+                    .is_some_and(|impairment| !impairment.is_of_network())
+        }
     };
     if anomaly.hosts.len() < 2 || course.faults.iter().any(loses_files) {
         return None;
@@ -98,7 +103,7 @@ pub(super) fn of_loss(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let successor = course
         .reigns
         .iter()
-        .find(|it| it.host != host && from.max(it.from) + SLACK < to.min(it.until));
+        .find(|reign| reign.host != host && from.max(reign.from) + SLACK < to.min(reign.until));
     match (successor, isolation.or(own(Effect::LosesProcess))) {
         (Some(new), Some(fault)) => {
             Some(clue(Fact::WroteBesideSuccessor, fault).beside(new.host, to - from.max(new.from)))

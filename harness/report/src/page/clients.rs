@@ -28,19 +28,24 @@ pub fn cost_table(table: &ClientTable) -> Markup {
 }
 
 fn charts(timeline: &Timeline, log: &ClientLog, what: &str, is_shown: impl Fn(&Operation) -> bool) -> Markup {
-    let span = |it: &Operation| OperationSpan {
-        start: it.end.min(timeline.end) - it.latency,
-        end: it.end.min(timeline.end),
-        invocation_index: log.source(it).event.index,
+    let span = |operation: &Operation| OperationSpan {
+        start: operation.end.min(timeline.end) - operation.latency,
+        end: operation.end.min(timeline.end),
+        invocation_index: log.source(operation).event.index,
         host_index: 0,
         name_index: 0,
-        outcome: match it.outcome {
+        outcome: match operation.outcome {
             Kind::Ok => Completion::Ok,
             Kind::Fail => Completion::Fail,
             _ => Completion::Info,
         },
     };
-    let spans: Vec<_> = log.operations.iter().filter(|it| is_shown(it)).map(span).collect();
+    let spans: Vec<_> = log
+        .operations
+        .iter()
+        .filter(|operation| is_shown(operation))
+        .map(span)
+        .collect();
     let bins = OperationBins::from_operations(timeline, &spans.iter().collect::<Vec<_>>());
     html! { @if !spans.is_empty() { (counts(timeline, &bins, what)) (latency(timeline, &bins, what)) } }
 }
@@ -51,13 +56,13 @@ pub fn section(table: &ClientTable, timeline: &Timeline) -> Markup {
         section #availability aria-labelledby="availability-h" {
             h2 #availability-h { "What the clients saw" }
             p.quiet { "A client that talks to each server also counts the writes that replicas refuse." }
-            div.card { (charts(timeline, log, "writes of all clients", |it| it.kind.is_write())) }
+            div.card { (charts(timeline, log, "writes of all clients", |operation| operation.kind.is_write())) }
             @for host in log.hosts().take(MAX_HOSTS) {
                 details.card {
                     summary { "Clients on " (host) }
                     @for (what, is_write) in [("writes", true), ("reads", false)] {
                         (charts(timeline, log, &format!("{what} from {host}"),
-                            |it| it.kind.is_write() == is_write && log.source(it).host == host))
+                            |operation| operation.kind.is_write() == is_write && log.source(operation).host == host))
                     }
                 }
             }

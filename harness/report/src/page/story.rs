@@ -107,7 +107,7 @@ fn drawing<'a>(run: &Run, finding: &Finding, account: &Account<'a>) -> SvgTimeli
         Body::Worked { host, .. } => Some((host, event.time)),
         _ => event
             .write()
-            .filter(|(_, it)| it.is_work())
+            .filter(|(_, write)| write.is_work())
             .map(|(host, _)| (host, event.time)),
     });
     let work = work.chain(jobs::starts(shown, run.header.plan.shape()).map(|(time, host, _)| (host, time)));

@@ -76,7 +76,7 @@ pub fn section(run: &Run, timeline: &Timeline) -> Markup {
     kinds.sort_by_key(|(_, own)| Reverse(own.counts.get(&WriteOutcome::Ok).copied()));
     let replicas = timeline
         .detail
-        .downsample(run.header.hosts.iter().filter(|it| it.accepts_operations));
+        .downsample(run.header.hosts.iter().filter(|host| host.accepts_operations));
     let mut lanes = Vec::new();
     let mut y = TOP;
     for (kind, own) in kinds.iter().take(MAX_KINDS) {

@@ -231,7 +231,8 @@ impl Row {
     /// Returns the texts for [`COLUMNS`]. A figure that was not measured is empty.
     pub fn cells(&self) -> [String; 7] {
         let span = |times: &[f64]| {
-            let ends = [f64::min, f64::max].map(|pick| times.iter().copied().reduce(pick).map(|it| format!("{it:.1}")));
+            let ends =
+                [f64::min, f64::max].map(|pick| times.iter().copied().reduce(pick).map(|time| format!("{time:.1}")));
             match ends {
                 [Some(least), Some(most)] if least != most => format!("{least} to {most} s"),
                 [_, most] => most.map_or(String::new(), |most| most + " s"),
@@ -274,7 +275,7 @@ impl Scorecard {
         let Explanation { mut causes, doubts, .. } = diagnose(
             &runs
                 .iter()
-                .map(|(row, it)| (row.scenario.as_str(), *it))
+                .map(|(row, reading)| (row.scenario.as_str(), *reading))
                 .collect::<Vec<_>>(),
         );
         causes.sort_by_key(|cause| {
@@ -429,7 +430,11 @@ impl Scorecard {
             escape(self.subject()),
             escape(&self.summary())
         );
-        text.extend(self.unchecked.iter().map(|it| format!("{}\n\n", escape(it))));
+        text.extend(
+            self.unchecked
+                .iter()
+                .map(|sentence| format!("{}\n\n", escape(sentence))),
+        );
         for cause in &self.causes {
             text += &format!(
                 "{}- **rows:** {}\n\n",
@@ -464,7 +469,7 @@ impl Scorecard {
         );
         text + &self
             .coverage()
-            .map_or(String::new(), |it| format!("Covered {}.\n\n", escape(&it)))
+            .map_or(String::new(), |coverage| format!("Covered {}.\n\n", escape(&coverage)))
     }
 
     /// Formats the scorecard as one test suite. A scenario that does not apply is skipped.

@@ -49,16 +49,19 @@ impl StepTrial {
 impl StepGrid {
     /// Counts the trials, for example `8 trials of 3 steps: 7 survived, 1 with a violation; 3 more: not reached`.
     pub fn summary(&self) -> String {
-        let (left, tried): (Vec<_>, Vec<_>) = self.trials.iter().partition(|it| it.result == RowResult::NotRun);
+        let (left, tried): (Vec<_>, Vec<_>) = self.trials.iter().partition(|trial| trial.result == RowResult::NotRun);
         let mut results = BTreeMap::<_, u64>::new();
         let mut reasons = BTreeMap::<_, u64>::new();
-        tried.iter().for_each(|it| *results.entry(it.result).or_default() += 1);
-        left.iter().for_each(|it| *reasons.entry(&it.summary).or_default() += 1);
+        tried
+            .iter()
+            .for_each(|trial| *results.entry(trial.result).or_default() += 1);
+        left.iter()
+            .for_each(|trial| *reasons.entry(&trial.summary).or_default() += 1);
         let results = results.iter().map(|(result, count)| match result {
             RowResult::Hazard | RowResult::Violation => format!("{count} with a {}", result.name()),
             _ => format!("{count} {}", result.name()),
         });
-        let steps = tried.iter().map(|it| it.place()).collect::<BTreeSet<_>>().len() as u64;
+        let steps = tried.iter().map(|trial| trial.place()).collect::<BTreeSet<_>>().len() as u64;
         let total = match tried.len() as u64 {
             0 if left.is_empty() => "no step was seen".into(),
             0 => "no trial".into(),
@@ -76,16 +79,20 @@ impl StepGrid {
             .unread
             .iter()
             .take(2)
-            .map(|it| format!("; not readable: {}", truncate_text(it, MAX_NAME)));
+            .map(|name| format!("; not readable: {}", truncate_text(name, MAX_NAME)));
         total + &reasons.chain(unread).collect::<String>()
     }
 
     /// Returns the disturbances, and a line for each step.
     fn layout(&self) -> (Vec<&str>, Vec<Line<'_>>) {
-        let columns: BTreeSet<_> = self.trials.iter().map(|it| it.disturbance.as_str()).collect();
+        let columns: BTreeSet<_> = self.trials.iter().map(|trial| trial.disturbance.as_str()).collect();
         // Headings are not escaped in each format.
-        let is_name =
-            |text: &&str| text.len() < MAX_NAME && text.chars().all(|it| it.is_ascii_lowercase() || it == '-');
+        let is_name = |text: &&str| {
+            text.len() < MAX_NAME
+                && text
+                    .chars()
+                    .all(|character| character.is_ascii_lowercase() || character == '-')
+        };
         let columns: Vec<_> = columns.into_iter().filter(is_name).collect();
         let mut rows = Vec::<(String, Vec<_>)>::new();
         for place in self.trials.iter().map(StepTrial::place) {
@@ -93,7 +100,7 @@ impl StepGrid {
                 let cell = |how: &&str| {
                     self.trials
                         .iter()
-                        .find(|it| it.disturbance == *how && it.place() == place)
+                        .find(|trial| trial.disturbance == *how && trial.place() == place)
                 };
                 let cells = columns.iter().map(cell).collect();
                 rows.push((place, cells));
@@ -105,7 +112,7 @@ impl StepGrid {
     /// Returns the headings and the texts of the grid.
     pub fn cells(&self) -> (Vec<&str>, Vec<Vec<String>>) {
         let (columns, rows) = self.layout();
-        let text = |cell: &Option<&StepTrial>| cell.map_or("", |it| it.result.name()).to_string();
+        let text = |cell: &Option<&StepTrial>| cell.map_or("", |trial| trial.result.name()).to_string();
         let rows = rows
             .into_iter()
             .map(|(place, cells)| [place].into_iter().chain(cells.iter().map(text)).collect());

@@ -100,7 +100,10 @@ impl Loop<'_> {
             .awaits_job_at(now + REACTION * u64::from(pace.pacing.top));
         let awaits_command = time.is_some() && (self.input.workload.awaits_command() || self.requests.is_checking(now));
         let soon = REACTION * u64::from(pace.pacing.top);
-        let awaits_tick = self.calendar.as_ref().is_some_and(|it| it.needs_real_speed(now, soon));
+        let awaits_tick = self
+            .calendar
+            .as_ref()
+            .is_some_and(|calendar| calendar.needs_real_speed(now, soon));
         let most = if awaits_job || awaits_tick || awaits_command {
             1
         } else {
@@ -124,7 +127,7 @@ impl Loop<'_> {
 
     /// Returns the longest wait for an event. It is at most 300 ms of real time, and far from a stall.
     pub(super) fn max_wait(&self) -> Nanos {
-        if self.calendar.as_ref().is_some_and(|it| it.may_skip()) {
+        if self.calendar.as_ref().is_some_and(|calendar| calendar.may_skip()) {
             return super::calendar::INTERVAL;
         }
         let factor = self

@@ -111,8 +111,12 @@ impl Loop<'_> {
         self.is_prolonged |= self
             .revocations
             .as_mut()
-            .is_some_and(|it| it.prolongs_setup(now, &self.state.view));
-        self.is_prolonged = self.is_prolonged || self.calendar.as_mut().is_some_and(|it| it.prolongs_recovery(now));
+            .is_some_and(|revocations| revocations.prolongs_setup(now, &self.state.view));
+        self.is_prolonged = self.is_prolonged
+            || self
+                .calendar
+                .as_mut()
+                .is_some_and(|calendar| calendar.prolongs_recovery(now));
         self.is_prolonged = self.is_prolonged || self.awaits_invariants(next, now);
         if !self.is_prolonged {
             self.enter(next);
@@ -133,7 +137,7 @@ impl Loop<'_> {
             self.fail(splitbrain_core::shape::too_many_keys());
             return true;
         }
-        if !is_ending && self.calendar.as_ref().is_some_and(|it| it.is_under_way()) {
+        if !is_ending && self.calendar.as_ref().is_some_and(|calendar| calendar.is_under_way()) {
             self.is_prolonged = true;
             return false;
         }

@@ -44,7 +44,11 @@ impl Requests {
             unstarted: replicas.filter(|_| is_once).map(|host| host.name).collect(),
             load_gap: deploy.load.as_ref().map(|_| gap),
             load_failure: deploy.load.as_ref().map(|_| "it has not ended".into()),
-            judges: deploy.invariants.values().flat_map(|it| it.hosts(hosts)).collect(),
+            judges: deploy
+                .invariants
+                .values()
+                .flat_map(|invariant| invariant.hosts(hosts))
+                .collect(),
             check_timeout: CHECK_TIMEOUT * deploy.invariants.len() as u64,
             // Before the first start, not even the tables exist.
             checked: is_once.then_some(RunPhase::Faults),

@@ -29,7 +29,7 @@ impl Bystanders {
         let is_candidate = |name: &Name| {
             hosts
                 .iter()
-                .any(|it| it.name == *name && it.role == HostRole::Candidate)
+                .any(|host| host.name == *name && host.role == HostRole::Candidate)
         };
         let affected = match &event.body {
             // All standbys see a released lock, and a lease with a wrong time.

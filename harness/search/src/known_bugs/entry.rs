@@ -114,7 +114,8 @@ impl Entry {
                 SETTINGS.join(", ")
             ));
         }
-        let is_complete = self.number.is_some_and(|it| it > 0) && self.promise.is_some() && self.source.is_some();
+        let is_complete =
+            self.number.is_some_and(|number| number > 0) && self.promise.is_some() && self.source.is_some();
         let hits = |version: &Version| version.rate.map(|rate| rate.hits);
         let problem = if self.kind == EntryKind::Bug && !is_complete {
             "a bug needs the keys number (from 1), promise and source"

@@ -65,7 +65,7 @@ impl Signature {
         let found = verdict
             .anomalies
             .iter()
-            .find(|it| self.describes(it) && self.follows_fault(it, events))?;
+            .find(|anomaly| self.describes(anomaly) && self.follows_fault(anomaly, events))?;
         self.log.as_ref().is_none_or(is_logged).then_some(found)
     }
 

@@ -119,7 +119,8 @@ impl Stage {
         let shape = &plan.shape();
         // The recipes of ZooKeeper do not watch their own nodes.
         let server = deploy.witness.as_ref().and_then(|keys| keys.server);
-        let can_revoke = server.is_some_and(|it| it != LockServer::ZooKeeper) && plan.obstacle_to_revoking().is_none();
+        let can_revoke =
+            server.is_some_and(|server| server != LockServer::ZooKeeper) && plan.obstacle_to_revoking().is_none();
         let shapes = [
             (Shape::Jobs, shape.has_jobs() && shape.has_job_lines()),
             (Shape::Starts, shape.is_once()),
@@ -144,7 +145,7 @@ impl Stage {
             can_revoke,
             write_obstacles: WriteFault::ALL
                 .into_iter()
-                .filter_map(|it| Some((it, plan.obstacle_to(it)?)))
+                .filter_map(|fault| Some((fault, plan.obstacle_to(fault)?)))
                 .collect(),
             step_obstacle: plan.obstacle_to_steps(),
             is_observed: plan.subject() == Subject::ObservedProgram,
@@ -275,7 +276,7 @@ impl Scenario {
 
     fn only_parts_servers(&self) -> bool {
         let is_between_servers =
-            |link: &str| split_link(link).is_some_and(|it| it.contains(&SERVERS) && it.contains(&OTHER_SERVERS));
+            |link: &str| split_link(link).is_some_and(|ends| ends.contains(&SERVERS) && ends.contains(&OTHER_SERVERS));
         self.script
             .iter()
             .all(|entry| entry.contains_key("cut") && links(entry).all(is_between_servers))
@@ -383,7 +384,7 @@ impl Scenario {
                 let parts: Vec<_> = [&self.name]
                     .into_iter()
                     .chain(shown)
-                    .map(|it| it.to_lowercase())
+                    .map(|part| part.to_lowercase())
                     .collect();
                 cases.push(Case {
                     name: parts.join("/"),
@@ -417,7 +418,7 @@ impl Case {
                 .servers
                 .iter()
                 .chain([&stage.server_program])
-                .any(|it| SERVERS_WITHOUT_HTTP.contains(&it.as_str()))
+                .any(|program| SERVERS_WITHOUT_HTTP.contains(&program.as_str()))
     }
 
     /// Returns the faults with their usual times, in episodes. `rng` draws only the wait before the first fault.
@@ -479,7 +480,7 @@ impl Case {
         };
         let entries = self.scenario.script.iter().enumerate();
         entries
-            .flat_map(|it| std::iter::repeat_n(it, copies(it.1)))
+            .flat_map(|entry| std::iter::repeat_n(entry, copies(entry.1)))
             .map(fault)
             .collect()
     }

@@ -2,7 +2,10 @@ use super::*;
 use splitbrain_core::seed::rng_for_label;
 
 fn built_in(name: &str) -> Scenario {
-    Scenario::built_in().into_iter().find(|it| it.name == name).unwrap()
+    Scenario::built_in()
+        .into_iter()
+        .find(|scenario| scenario.name == name)
+        .unwrap()
 }
 
 /// Returns the name and the faults of each case, without their start.
@@ -11,7 +14,7 @@ fn cases(name: &str, stage: &Stage) -> Vec<String> {
         let script = case.usual_script(stage, &mut rng_for_label(1, "")).unwrap();
         let faults = script
             .iter()
-            .map(|it| it.to_string().split_once(": ").unwrap().1.to_string());
+            .map(|fault| fault.to_string().split_once(": ").unwrap().1.to_string());
         format!("{}: {}", case.name, faults.collect::<Vec<_>>().join(", "))
     };
     built_in(name).cases(stage).unwrap().into_iter().map(describe).collect()

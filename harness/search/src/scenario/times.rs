@@ -62,7 +62,7 @@ impl<'a> Times<'a> {
         let Ok(seconds) = time::evaluate(expression, |name| Ok::<_, Infallible>(self.0.get(name).copied()));
         let seconds = seconds.filter(|seconds| *seconds <= MAX_TIME.as_secs_f64());
         seconds
-            .map(|it| Nanos::millis((it * 1e3).round() as u64))
+            .map(|seconds| Nanos::millis((seconds * 1e3).round() as u64))
             .ok_or_else(|| {
                 ScenarioError::Invalid(format!(
                     "invalid time '{expression}': expected a sum such as \"N + 2.5T + 1s\", of durations and \

@@ -89,7 +89,7 @@ impl Trial {
         let long = action.ends_with(LONG);
         let step = step.to_string();
         (!step.is_empty() && (!long || disturbance.is_hold())).then_some(Trial {
-            situation: Situation::ALL.into_iter().find(|it| it.name() == situation)?,
+            situation: Situation::ALL.into_iter().find(|known| known.name() == situation)?,
             fault: StepFault {
                 disturbance,
                 step,
@@ -237,7 +237,10 @@ pub fn trials(learned: &Learned) -> Vec<Trial> {
         if *situation == Situation::Start && learned.steps.keys().any(is_later_too) {
             continue;
         }
-        for (disturbance, long) in Disturbance::ALL.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        for (disturbance, long) in Disturbance::ALL
+            .into_iter()
+            .flat_map(|disturbance| [(disturbance, false), (disturbance, true)])
+        {
             let situation = *situation;
             let fault = StepFault {
                 disturbance,
@@ -292,16 +295,19 @@ mod tests {
         ]);
         assert_eq!(
             all[..2],
-            ["request-is-late", "crash-at-step"].map(|it| format!("steps/takeover/{it}/PEXPIRE lease"))
+            ["request-is-late", "crash-at-step"]
+                .map(|disturbance| format!("steps/takeover/{disturbance}/PEXPIRE lease"))
         );
-        assert!(all.iter().all(|it| it.starts_with("steps/takeover/")), "{all:?}");
+        assert!(all.iter().all(|name| name.starts_with("steps/takeover/")), "{all:?}");
     }
 
     #[test]
     fn a_name_gives_its_trial_and_its_faults() {
         let stage = Stage::example();
         let mut rng = splitbrain_core::seed::rng_for_label(0, "");
-        for name in names(&Situation::ALL.map(|it| (it, ["PUT /a/*", "put x"][it as usize / 4], true, 1, 1))) {
+        for name in names(
+            &Situation::ALL.map(|situation| (situation, ["PUT /a/*", "put x"][situation as usize / 4], true, 1, 1)),
+        ) {
             let trial = Trial::parse(&name).unwrap();
             assert_eq!(trial.name(), name);
             let script = trial.scenario().cases(&stage).unwrap()[0]

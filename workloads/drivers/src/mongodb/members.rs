@@ -117,7 +117,7 @@ impl Members {
         for host in member
             .texts("hosts")
             .chain(member.texts("passives"))
-            .filter_map(|it| Host::parse(it, 27017))
+            .filter_map(|address| Host::parse(address, 27017))
         {
             if !known.contains(&host) && known.len() < self.url.hosts.len() + MAX_MEMBERS {
                 known.push(host.clone());

@@ -50,7 +50,7 @@ impl MongoDb {
         let account = url
             .user
             .clone()
-            .map(|it| Account::new(it, url.password.clone().unwrap_or_default(), source));
+            .map(|user| Account::new(user, url.password.clone().unwrap_or_default(), source));
         MongoDb {
             data: Rc::new(Data {
                 database: database("test"),
@@ -181,7 +181,7 @@ impl Collections {
             for document in batch.map_err(invalid)? {
                 let number = document
                     .as_document()
-                    .and_then(|it| integer(it.get(field)?)?.try_into().ok());
+                    .and_then(|document| integer(document.get(field)?)?.try_into().ok());
                 numbers.push(number.ok_or_else(|| invalid(format!("{field} is no whole number")))?);
             }
             command = match cursor.get_i64("id").map_err(invalid)? {

@@ -21,7 +21,10 @@ pub(crate) struct Session {
 
 /// Returns a whole number of any type.
 pub(super) fn integer(value: &Bson) -> Option<i64> {
-    let of_float = value.as_f64().filter(|it| it.fract() == 0.0).map(|it| it as i64);
+    let of_float = value
+        .as_f64()
+        .filter(|number| number.fract() == 0.0)
+        .map(|number| number as i64);
     value.as_i64().or(value.as_i32().map(i64::from)).or(of_float)
 }
 

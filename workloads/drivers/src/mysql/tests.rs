@@ -61,7 +61,11 @@ async fn statements(path: &str, product: &str) -> Vec<String> {
         send(&mut stream, 2, OK).await;
         while let Some(packet) = receive(&mut stream).await.filter(|packet| packet.len() > 1) {
             let sql = String::from_utf8_lossy(&packet[1..]).into_owned();
-            let lacks = |object| !seen.iter().any(|it| it.starts_with(&format!("CREATE {object}")));
+            let lacks = |object| {
+                !seen
+                    .iter()
+                    .any(|statement| statement.starts_with(&format!("CREATE {object}")))
+            };
             let row = [&[product.len() as u8], product.as_bytes()].concat();
             let reply: &[&[u8]] = match sql.split(' ').next().unwrap() {
                 "select" => &[&[1], COLUMN, END, &row, END],

@@ -90,7 +90,7 @@ impl Options {
             "readpreference" => {
                 let found = ReadPreference::ALL
                     .into_iter()
-                    .find(|it| it.name().eq_ignore_ascii_case(value));
+                    .find(|preference| preference.name().eq_ignore_ascii_case(value));
                 self.read_preference =
                     found.ok_or("use primary, primaryPreferred, secondary, secondaryPreferred or nearest")?;
             }
@@ -98,7 +98,7 @@ impl Options {
             "authmechanism" => {
                 let found = [Mechanism::Sha1, Mechanism::Sha256]
                     .into_iter()
-                    .find(|it| it.name() == value);
+                    .find(|mechanism| mechanism.name() == value);
                 self.mechanism = Some(found.ok_or("use SCRAM-SHA-256 or SCRAM-SHA-1")?);
             }
             "tlsinsecure" | "tlsallowinvalidcertificates" => self.accepts_any_certificate = flag(value)?,

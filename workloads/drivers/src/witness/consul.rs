@@ -39,12 +39,12 @@ impl Listing for Consul {
         let unlisted = |why| refused(format!("the rest of its session is unknown: {why}"));
         let entries = self.api.ask("/v1/kv/?recurse&consistent").await.map_err(unlisted)?;
         let queries = self.api.ask("/v1/query?consistent").await.map_err(unlisted)?;
-        let is_of_session = |it: &&Value| it["Session"] == lock.handle;
+        let is_of_session = |entry: &&Value| entry["Session"] == lock.handle;
         let keys: Vec<_> = items(&entries)
             .filter(is_of_session)
-            .map(|it| text(&it["Key"]))
+            .map(|entry| text(&entry["Key"]))
             .collect();
-        let queries = items(&queries).filter(is_of_session).map(|it| text(&it["Name"]));
+        let queries = items(&queries).filter(is_of_session).map(|query| text(&query["Name"]));
         require_no_others(
             "session",
             keys.iter().copied().filter(|key| *key != lock.key).chain(queries),

@@ -88,13 +88,14 @@ impl Etcd {
         let current: BTreeSet<_> = entries.iter().map(|entry| version(entry)).collect();
         self.details.retain(|known, _| current.contains(known));
         let has_leases = entries.iter().any(|entry| number(&entry["lease"]) != 0);
-        let is_data =
-            |it: &Value| has_leases && number(&it["lease"]) == 0 && !self.scope.names_lock(&decoded(&it["key"]));
+        let is_data = |entry: &Value| {
+            has_leases && number(&entry["lease"]) == 0 && !self.scope.names_lock(&decoded(&entry["key"]))
+        };
         let unread = entries
             .iter()
-            .filter(|it| !self.details.contains_key(&version(it)) && !is_data(it));
+            .filter(|entry| !self.details.contains_key(&version(entry)) && !is_data(entry));
         let reads: Vec<_> = unread
-            .map(|it| json!({"request_range": {"key": it["key"], "revision": revision}}))
+            .map(|entry| json!({"request_range": {"key": entry["key"], "revision": revision}}))
             .collect();
         let mut batches: Vec<_> = reads.chunks(BATCH).collect();
         while let Some(batch) = batches.pop() {
@@ -106,7 +107,7 @@ impl Etcd {
                 }
                 reply => reply?,
             };
-            for entry in items(&reply["responses"]).flat_map(|it| items(&it["response_range"]["kvs"])) {
+            for entry in items(&reply["responses"]).flat_map(|response| items(&response["response_range"]["kvs"])) {
                 let holder = (self.scope.host_of)(&decoded(&entry["value"]));
                 self.details.insert(version(entry), (number(&entry["lease"]), holder));
             }
@@ -137,7 +138,10 @@ impl Listing for Etcd {
         let lease = self
             .call("/v3/lease/timetolive", json!({"ID": id, "keys": true}))
             .await?;
-        require_no_others("lease", items(&lease["keys"]).filter(|it| text(it) != key).map(decoded))?;
+        require_no_others(
+            "lease",
+            items(&lease["keys"]).filter(|other| text(other) != key).map(decoded),
+        )?;
         items(&lease["keys"]).next().ok_or_else(|| refused(CHANGED))?;
         self.call("/v3/lease/revoke", json!({"ID": id})).await.map(drop)
     }

@@ -323,7 +323,7 @@ impl Witness {
     /// Reports the changes, and returns the name of the lock if `grant` still lasts.
     async fn lock_of(&mut self, source: &mut dyn Source, grant: u64) -> Result<Option<String>, Failure> {
         let events = self.within(TIMEOUT, source.read()).await;
-        self.publish(events.map_err(|it| Failure::Unknown(it.to_string()))?);
+        self.publish(events.map_err(|error| Failure::Unknown(error.to_string()))?);
         Ok(self
             .held
             .iter()

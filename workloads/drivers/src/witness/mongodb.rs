@@ -35,14 +35,14 @@ fn documents<'a>(parent: &'a Document, list: &str) -> Vec<&'a Document> {
 fn first_batch(reply: &Document) -> Vec<&Document> {
     reply
         .get_document("cursor")
-        .map(|it| documents(it, "firstBatch"))
+        .map(|cursor| documents(cursor, "firstBatch"))
         .unwrap_or_default()
 }
 
 fn names(documents: Vec<&Document>) -> Vec<String> {
     documents
         .iter()
-        .filter_map(|it| it.get_str("name").ok())
+        .filter_map(|document| document.get_str("name").ok())
         .map(String::from)
         .collect()
 }

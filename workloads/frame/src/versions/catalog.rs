@@ -191,7 +191,12 @@ impl Catalog {
         match (self.find(name, version), version) {
             (Err(_), Some(version)) if is_version_number(version) => {
                 let default = self.find(name, None)?;
-                match default.template.packages.iter().any(|it| it.contains("{version}")) {
+                match default
+                    .template
+                    .packages
+                    .iter()
+                    .any(|package| package.contains("{version}"))
+                {
                     true => default.unlisted(version),
                     false => Err(FetchError::Invalid(format!(
                         "{name} has no version {version}, because none of its packages contains {{version}}"

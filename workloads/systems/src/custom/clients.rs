@@ -74,8 +74,9 @@ fn client_hosts(plan: &Plan, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
                     .containers
                     .iter()
                     .filter(|container| container.service == name);
-                let is_named =
-                    |host: &&HostSpec| host.name.as_str() == name || containers.clone().any(|it| it.host == host.name);
+                let is_named = |host: &&HostSpec| {
+                    host.name.as_str() == name || containers.clone().any(|container| container.host == host.name)
+                };
                 if !hosts.iter().any(|host| is_named(&host)) {
                     let known = hosts
                         .iter()
@@ -172,8 +173,8 @@ pub(super) fn settings(
     let position = all.iter().position(|other| *other == host)?;
     let servers: Vec<_> = hosts
         .iter()
-        .filter(|it| it.accepts_operations)
-        .map(|it| it.name)
+        .filter(|host| host.accepts_operations)
+        .map(|host| host.name)
         .collect();
     let client = plan.deploy.client.as_ref();
     let url = client.map_or("", |client| &client.url);
@@ -228,10 +229,10 @@ pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
     }
     let has_signal = plan.subject() != Subject::Database;
     // The estimate of the failover time carries the failure timeout.
-    promises.retain(|it| match it.guarantee {
+    promises.retain(|promise| match promise.guarantee {
         DurableWrites => false,
         Recovery | Restart | OrderedEffects => true,
-        Progress => has_signal || it.is_estimate,
+        Progress => has_signal || promise.is_estimate,
         _ => has_signal,
     });
     let uses_set = plan.clients_use_set();

@@ -37,7 +37,8 @@ impl<'a> Deployment<'a> {
     pub fn new(plan: Plan, site: &'a ClusterLayout) -> Deployment<'a> {
         let hosts = hosts(&plan);
         let mut servers = client_system::host_names_with_role(&hosts, HostRole::Server);
-        servers.retain(|name| server_groups::services(&plan).all(|it| it.backend_host != Some(name.as_str())));
+        servers
+            .retain(|name| server_groups::services(&plan).all(|service| service.backend_host != Some(name.as_str())));
         let mut candidates = client_system::host_names_with_role(&hosts, HostRole::Candidate);
         candidates.retain(|name| clients::own_hosts(&plan).iter().all(|host| host.name != *name));
         Deployment {
@@ -148,8 +149,8 @@ impl<'a> Deployment<'a> {
         let deploy = &self.plan.deploy;
         let observe = part.observe.as_ref();
         let signals = observe
-            .filter(|it| it.elected.is_some())
-            .map(|it| [&it.elected, &it.deposed]);
+            .filter(|observe| observe.elected.is_some())
+            .map(|observe| [&observe.elected, &observe.deposed]);
         let signals: Vec<_> = signals.into_iter().flatten().flatten().cloned().collect();
         let has_log_file = observe.is_some_and(|observe| observe.log.is_some());
         let has_keys = observe == deploy.judged_signal() && self.plan.shape().is_keyed();
@@ -209,7 +210,7 @@ impl<'a> Deployment<'a> {
             Some(part) => server_groups::addresses(self.site, &self.servers, &part.ports),
             None => server_groups::all(&self.plan)
                 .iter()
-                .flat_map(|it| it.addresses(self.site))
+                .flat_map(|group| group.addresses(self.site))
                 .collect(),
         }
     }
@@ -335,10 +336,15 @@ pub(super) fn hosts(plan: &Plan) -> Vec<HostSpec> {
             .compose
             .containers
             .iter()
-            .map(|it| host(it.host, it.role))
+            .map(|container| host(container.host, container.role))
             .collect();
     } else if plan.placement() == Placement::AttachedMachines {
-        return plan.deploy.targets.iter().map(|it| host(it.host, it.role)).collect();
+        return plan
+            .deploy
+            .targets
+            .iter()
+            .map(|target| host(target.host, target.role))
+            .collect();
     }
     let mut hosts = match plan.deploy.server {
         None => server_groups::all(plan)

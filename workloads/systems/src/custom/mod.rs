@@ -154,8 +154,8 @@ impl System for CustomSystem {
             );
         }
         let of_servers = server_groups::services(plan)
-            .map(|it| it.trigger_lines)
-            .find(|it| !it.is_empty());
+            .map(|service| service.trigger_lines)
+            .find(|lines| !lines.is_empty());
         trigger_lines::with_declared(&plan.deploy, of_servers.unwrap_or_default())
     }
 

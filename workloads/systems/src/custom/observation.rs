@@ -15,7 +15,8 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
     let server = deploy.server.as_ref().and_then(|server| server.observe.as_ref());
     for (role, observe) in [("candidate", deploy.candidate.observe.as_ref()), ("server", server)] {
-        let observe = observe.filter(|it| plan.subject() != Subject::Database || Some(*it) != deploy.judged_signal());
+        let observe =
+            observe.filter(|signal| plan.subject() != Subject::Database || Some(*signal) != deploy.judged_signal());
         let checked = observe.map_or(Ok(()), |observe| {
             let needs_no_signal = plan.shape().has_job_rows() || deploy.shape.is_some();
             signal::check(&observe, needs_no_signal)
@@ -30,7 +31,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     let sources = deploy
         .judged_signal()
         .into_iter()
-        .flat_map(|it| it.url.iter().chain(&it.command));
+        .flat_map(|signal| signal.url.iter().chain(&signal.command));
     let mut sources = sources.chain(deploy.client.iter().map(|client| &client.url));
     if sources.any(|source| source.replace("${port}", "").contains("{port}"))
         && let Some(host) = hosts(plan).into_iter().find(lacks_port)

@@ -67,8 +67,8 @@ impl Deployment<'_> {
             .deploy
             .invariants
             .iter()
-            .filter(|(_, it)| it.hosts(&self.hosts).contains(&host));
-        own.map(|(name, it)| (name.clone(), it.keys())).collect()
+            .filter(|(_, invariant)| invariant.hosts(&self.hosts).contains(&host));
+        own.map(|(name, invariant)| (name.clone(), invariant.keys())).collect()
     }
 
     /// Returns the settings of an observer without steps, clients and a witness.
@@ -86,7 +86,7 @@ impl Deployment<'_> {
         let mut observe = part.and_then(|part| part.observe.clone());
         for source in observe
             .iter_mut()
-            .flat_map(|it| it.url.iter_mut().chain(&mut it.command))
+            .flat_map(|observe| observe.url.iter_mut().chain(&mut observe.command))
         {
             *source = deploy.with_port(source, host);
         }

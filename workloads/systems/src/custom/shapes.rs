@@ -21,9 +21,9 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     }
     let job_lines = signal
         .iter()
-        .flat_map(|it| [("job", &it.job), ("finished", &it.finished)]);
+        .flat_map(|signal| [("job", &signal.job), ("finished", &signal.finished)]);
     let is_named_by_tick =
-        shape.has_schedule() && signal.is_some_and(|it| !it.job.as_deref().is_some_and(has_key_group));
+        shape.has_schedule() && signal.is_some_and(|signal| !signal.job.as_deref().is_some_and(has_key_group));
     for (name, pattern) in job_lines.filter_map(|(name, pattern)| Some((name, pattern.as_ref()?))) {
         if is_named_by_tick && has_key_group(pattern) {
             return Err("only finished has the group key: add it to job, or remove it".into());
@@ -40,8 +40,9 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     let work = signal.and_then(|signal| signal.work.as_deref());
     let has_key_lines = shape.is_keyed() && signal.is_some_and(|signal| signal.elected.is_some());
     let server = deploy.server.as_ref().and_then(|server| server.observe.as_ref());
-    let lacks_order =
-        |it: &String| has_group(it, "token") && (shape.holders() > 1 || (has_group(it, "job") && !shape.is_single()));
+    let lacks_order = |pattern: &String| {
+        has_group(pattern, "token") && (shape.holders() > 1 || (has_group(pattern, "job") && !shape.is_single()))
+    };
     let problems = [
         (
             deploy.has_candidates() && server.is_some_and(has_keys_of_judged_signal),
@@ -61,7 +62,8 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
             "the leaders have keys, so work needs the group (?P<key>...) too",
         ),
         (
-            shape.is_keyed() && signal.is_some_and(|it| it.work_patterns().any(|it| !has_group(it, "key"))),
+            shape.is_keyed()
+                && signal.is_some_and(|signal| signal.work_patterns().any(|pattern| !has_group(pattern, "key"))),
             "the leaders have keys, so each pattern of writes needs the group (?P<key>...) or (?P<job>...)",
         ),
         (

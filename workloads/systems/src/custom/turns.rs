@@ -79,7 +79,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
             deploy
                 .load
                 .as_ref()
-                .is_some_and(|it| !it.contains("{name}") && !it.contains("{ip}")),
+                .is_some_and(|load| !load.contains("{name}") && !load.contains("{ip}")),
             "load must name its replica: use {name} or {ip}, as in \"curl -fsS http://{ip}:8000/\"",
         ),
         (
@@ -102,7 +102,7 @@ fn has_matching_keys(signal: &Observe) -> bool {
             .write_patterns()
             .iter()
             .chain(&signal.work)
-            .all(|it| has_key_group(it) == is_keyed)
+            .all(|pattern| has_key_group(pattern) == is_keyed)
     })
 }
 
@@ -116,7 +116,7 @@ fn problem_of(invariant: &Invariant, plan: &Plan) -> Option<&'static str> {
     let servers = plan.deploy.listed_servers();
     let has_sql = servers
         .iter()
-        .any(|it| matches!(it.lock_server(), Some(LockServer::Postgres | LockServer::MySql)));
+        .any(|server| matches!(server.lock_server(), Some(LockServer::Postgres | LockServer::MySql)));
     let is_name = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
     let has_hosts = !invariant.hosts(&hosts(plan)).is_empty();
     Some(match (&keys.query, &keys.command) {

@@ -53,7 +53,8 @@ impl Deployment<'_> {
     /// can swap their addresses.
     fn first_addresses(&self, observer: &ObserverSettings) -> Vec<(String, Name)> {
         let plan = &self.plan;
-        let has_others = !plan.faults.kinds.is_empty() || plan.script.iter().any(|it| it.fault != FaultKind::Revoke);
+        let has_others =
+            !plan.faults.kinds.is_empty() || plan.script.iter().any(|scheduled| scheduled.fault != FaultKind::Revoke);
         if has_others || !revokes(plan) || !plan.placement().has_attached_containers() {
             return Vec::new();
         }
@@ -80,7 +81,7 @@ impl Deployment<'_> {
         if named.is_some()
             && deploy
                 .server_kind_of(observer.host)
-                .is_some_and(|it| it.lock_server() != named)
+                .is_some_and(|kind| kind.lock_server() != named)
         {
             return None;
         } else if deploy.first_server(mongodb::SERVICE.name) == Some(observer.host) {

@@ -273,7 +273,7 @@ impl System for DefinedSystem {
         let option = |bound| (Guarantee::Recovery.name().to_string(), format_exact(bound));
         expanded
             .options
-            .extend(recovery.and_then(|it| it.time_bound).map(option));
+            .extend(recovery.and_then(|promise| promise.time_bound).map(option));
         CustomSystem.process_specs(&expanded, seed, site)
     }
 }

@@ -128,8 +128,8 @@ pub fn with_built_in(text: Option<&str>) -> Result<Vec<Probe>, String> {
 pub(crate) fn built_in_logins(port: u16) -> Result<impl Iterator<Item = String>, toml::de::Error> {
     let probes = toml::from_str::<File>(BUILT_IN)?.probe.into_iter();
     Ok(probes
-        .filter(move |it| it.ports.contains(&port))
-        .flat_map(|it| it.logins))
+        .filter(move |probe| probe.ports.contains(&port))
+        .flat_map(|probe| probe.logins))
 }
 
 /// Returns the value of [`Fact::Role`] for a server without keys.
@@ -145,7 +145,7 @@ impl Probe {
             () if self.answer.is_none() && self.kind != Kind::Private => "add the key answer, which recognises it",
             () if self.send.chars().any(|c| u8::try_from(c).is_err()) => r"write each byte of send as \u00NN",
             () if of_database.contains(&true) && of_database.contains(&false) => "set all of logins, query and leads",
-            () if self.logins.iter().any(|it| !it.contains("{name}:{port}")) => "each login needs {name}:{port}",
+            () if self.logins.iter().any(|login| !login.contains("{name}:{port}")) => "each login needs {name}:{port}",
             () if self.observe == Observe::default() && self.key.is_none() => return Ok(()),
             () if signal::has_keys_of_judged_signal(&self.observe) => "observe has a key that only a plan can use",
             () if !self.observe.is_sampled() => "observe needs url or command",

@@ -147,7 +147,7 @@ pub(crate) fn observed_process(plan: &Plan, site: &ClusterLayout, servers: &[Nam
     let batch = compaction_batch(plan).ok().flatten();
     process
         .env
-        .extend(batch.map(|it| ("ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT".into(), it.to_string())));
+        .extend(batch.map(|limit| ("ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT".into(), limit.to_string())));
     process
 }
 

@@ -110,7 +110,7 @@ impl Traffic<'_> {
         if !changes.is_empty() {
             self.writer.write_event(UnsolicitedEvent::Changed { changes });
         }
-        let last = self.watched.borrow().changes.last().map(|it| it.revision);
+        let last = self.watched.borrow().changes.last().map(|change| change.revision);
         if let Some(after) = last {
             let changes = Vec::new();
             let batch = self.watched.replace(WatchBatch { after, changes });
@@ -173,7 +173,7 @@ impl Traffic<'_> {
         loop {
             let reply: WatchReply = stream.next().await.ok()?;
             if reply.canceled || reply.compact_revision > 0 {
-                return Some(reply.compact_revision).filter(|it| *it > 0);
+                return Some(reply.compact_revision).filter(|revision| *revision > 0);
             }
             let changes = reply.events.into_iter().filter_map(change_of);
             self.watched.borrow_mut().changes.extend(changes);
@@ -192,11 +192,11 @@ impl Traffic<'_> {
                 1
             };
             last = status;
-            let state = status.map(|it| MemberRevision {
-                revision: it.revision,
-                index: (equal == EQUAL_STATUSES && it.applied == it.committed).then_some(it.applied),
+            let state = status.map(|status| MemberRevision {
+                revision: status.revision,
+                index: (equal == EQUAL_STATUSES && status.applied == status.committed).then_some(status.applied),
             });
-            if let Some(state) = state.filter(|it| reported != Some(*it)) {
+            if let Some(state) = state.filter(|state| reported != Some(*state)) {
                 self.writer.write_event(UnsolicitedEvent::Revision(state));
                 reported = Some(state);
             }

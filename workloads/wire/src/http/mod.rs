@@ -176,7 +176,7 @@ impl Decoder for Http {
     fn close(&mut self, ledger: &mut Ledger) {
         if let Some(download) = self
             .download
-            .take_if(|it| it.ends_with_connection || it.body.len() > MAX_REFUSAL)
+            .take_if(|download| download.ends_with_connection || download.body.len() > MAX_REFUSAL)
         {
             let is_complete = download.ends_with_connection;
             download.settle(is_complete, ledger);
@@ -184,7 +184,7 @@ impl Decoder for Http {
     }
 
     fn held(&self) -> usize {
-        let download = self.download.as_ref().map_or(0, |it| it.body.capacity());
+        let download = self.download.as_ref().map_or(0, |download| download.body.capacity());
         let upload = self
             .upload
             .iter()
@@ -269,7 +269,7 @@ impl Http {
             let start = line.push_item(body).start;
             line.idempotency_key = line.idempotency_key.or_else(|| keys::in_body(line.text()));
             line.batches = request::batches(line.text(), start);
-            if *answer == Answer::Ordinary && line.batches.iter().any(|it| crate::batch::length(it) > 1) {
+            if *answer == Answer::Ordinary && line.batches.iter().any(|batch| crate::batch::length(batch) > 1) {
                 *answer = Answer::OfBatch;
             }
         }
@@ -348,7 +348,8 @@ impl Http {
             body: Vec::new(),
             ends_with_connection: self.server == Place::Body(u64::MAX),
         };
-        let is_stream = header(response.headers, "content-type").is_some_and(|it| it.starts_with(b"text/event-stream"));
+        let is_stream = header(response.headers, "content-type")
+            .is_some_and(|content_type| content_type.starts_with(b"text/event-stream"));
         match outcome == Outcome::Ok && self.server != Place::Head && !is_stream {
             true => self.download = Some(download),
             false => download.settle(true, ledger),
@@ -363,7 +364,7 @@ impl Http {
         }
         if let Some(download) = self
             .download
-            .take_if(|it| self.server == Place::Head || it.body.len() > MAX_ANSWER)
+            .take_if(|download| self.server == Place::Head || download.body.len() > MAX_ANSWER)
         {
             let is_complete = download.body.len() <= MAX_ANSWER;
             download.settle(is_complete, ledger);

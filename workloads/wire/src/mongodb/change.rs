@@ -27,7 +27,12 @@ pub fn of(verb: &str, item: &RawDocument) -> WriteChange {
     };
     match () {
         () if only_inserts(update) => WriteChange::ConditionalAddition,
-        () if keys(update).filter(|it| *it != "$setOnInsert").any(is_guard) => WriteChange::Conditional,
+        () if keys(update)
+            .filter(|operator| *operator != "$setOnInsert")
+            .any(is_guard) =>
+        {
+            WriteChange::Conditional
+        }
         () if ACCUMULATING.iter().any(|operator| has(update, operator)) => WriteChange::Addition,
         () => unguarded,
     }
@@ -62,7 +67,8 @@ fn keys(document: &RawDocument) -> impl Iterator<Item = &str> {
 
 /// Whether `query` has a condition on `key`. A counter that must only stay in a range lets several replicas win.
 fn tests(query: &RawDocument, key: &str, is_counter: bool, depth: usize) -> bool {
-    let is_range = |condition: &RawDocument| keys(condition).all(|it| it.starts_with("$gt") || it.starts_with("$lt"));
+    let is_range =
+        |condition: &RawDocument| keys(condition).all(|key| key.starts_with("$gt") || key.starts_with("$lt"));
     let mut parts = ["$and", "$or", "$nor"].into_iter().flat_map(|word| array(query, word));
     (has(query, key) && !(is_counter && query.get_document(key).is_ok_and(is_range)))
         || (depth < MAX_DEPTH && parts.any(|part| tests(part, key, is_counter, depth + 1)))

@@ -230,7 +230,7 @@ fn count(document: &RawDocument, key: &str) -> Option<u64> {
 }
 
 fn has_list(line: &Line) -> bool {
-    line.batches.iter().any(|it| batch::length(it) > 1)
+    line.batches.iter().any(|batch| batch::length(batch) > 1)
 }
 
 fn listed_ids(item: &RawDocument) -> Option<u64> {

@@ -102,7 +102,7 @@ impl Decoder for Postgres {
         if length < 5 || !tag.is_ascii_alphanumeric() {
             return Err(MALFORMED);
         }
-        let keeps_rows = direction == Direction::ToServer && self.copy.as_ref().is_some_and(|it| !it.0.is_full());
+        let keeps_rows = direction == Direction::ToServer && self.copy.as_ref().is_some_and(|copy| !copy.0.is_full());
         if (tag == b'd' && !keeps_rows) || (tag == b'D' && direction == Direction::ToClient && length > SHORT_ROW) {
             return Ok(length);
         }

@@ -113,16 +113,19 @@ impl<'a> Clause<'a> {
     fn update(self) -> Option<WriteChange> {
         let assignments = self.assignments();
         let condition = self.updating().section(&["WHERE"], &["RETURNING"]);
-        let is_guarded = |it: &Assignment| {
+        let is_guarded = |assignment: &Assignment| {
             // A counter that must only stay in a range lets several replicas win.
-            let tests = |pair: &[Token]| names(&pair[0], it.column) && (pair[1].is("=") || !it.accumulates());
-            let ends = condition.last().is_some_and(|token| names(token, it.column));
-            condition.windows(2).any(tests) || (ends && !it.accumulates()) || it.chooses()
+            let tests =
+                |pair: &[Token]| names(&pair[0], assignment.column) && (pair[1].is("=") || !assignment.accumulates());
+            let ends = condition.last().is_some_and(|token| names(token, assignment.column));
+            condition.windows(2).any(tests) || (ends && !assignment.accumulates()) || assignment.chooses()
         };
         match &assignments[..] {
             [] => None,
             all if all.iter().all(Assignment::keeps) => Some(WriteChange::Conditional),
-            all if all.iter().filter(|it| !it.keeps()).any(is_guarded) => Some(WriteChange::Conditional),
+            all if all.iter().filter(|assignment| !assignment.keeps()).any(is_guarded) => {
+                Some(WriteChange::Conditional)
+            }
             all if all.iter().any(Assignment::accumulates) => Some(WriteChange::Addition),
             _ => Some(WriteChange::Overwrite),
         }

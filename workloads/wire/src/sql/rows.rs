@@ -59,9 +59,10 @@ impl Proof {
     fn of_clause(clause: Clause) -> Self {
         let tokens = clause.0;
         let has = |words: &[&str]| tokens.iter().any(|token| token.is_any(words));
-        let calls = |is_wanted: fn(&Token) -> bool| tokens.windows(2).any(|it| is_wanted(&it[0]) && it[1].is("("));
+        let calls =
+            |is_wanted: fn(&Token) -> bool| tokens.windows(2).any(|pair| is_wanted(&pair[0]) && pair[1].is("("));
         let is_generated = calls(is_generator) || has(&["UNION"]);
-        let is_unnested = calls(|it| it.is("unnest"));
+        let is_unnested = calls(|token| token.is("unnest"));
         let is_derived = is_generated || is_unnested || has_words(tokens, &["(", "VALUES"]);
         let filters = clause.change().is_conditional() || (is_derived && has(&["WHERE", "JOIN"]));
         let is_list = |run: &[Token]| run[1].is("IN") || (run[1].is("=") && run[2].is("ANY"));
@@ -109,7 +110,7 @@ fn selects_range(clause: Clause) -> bool {
     let columns = clause.section(&["SELECT"], &["FROM", "WHERE", "ON"]);
     let is_column = |(at, token): (usize, &Token)| {
         let is_type = at > 0 && columns[at - 1].is_any(&[":", "AS"]);
-        (token.name().is_some() || token.is("*")) && !is_type && !columns.get(at + 1).is_some_and(|it| it.is("("))
+        (token.name().is_some() || token.is("*")) && !is_type && !columns.get(at + 1).is_some_and(|next| next.is("("))
     };
     match clause.0[0].is("INSERT") {
         true if !columns.iter().enumerate().any(is_column) => false,
@@ -168,7 +169,7 @@ impl Placed<'_> {
                 {
                     last.extend(more);
                 }
-                (found, _) => batches.extend(found.filter(|it| batch::length(it) > 1 || run[1].is("unnest"))),
+                (found, _) => batches.extend(found.filter(|found| batch::length(found) > 1 || run[1].is("unnest"))),
             }
             if batches.len() > MAX_LISTS {
                 return None;

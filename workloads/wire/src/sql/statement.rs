@@ -144,7 +144,9 @@ impl Statement {
         let start = all.iter().position(is_verb);
         let outer = start.filter(|_| verb != "SELECT");
         let inner = changing_clauses(&all);
-        let clause = outer.map(|at| Clause(&all[at..])).or(inner.first().map(|it| it.1));
+        let clause = outer
+            .map(|at| Clause(&all[at..]))
+            .or(inner.first().map(|clause| clause.1));
         Self {
             change: clause.map(Clause::change),
             rewrite: clause.map(Clause::rewrite).unwrap_or_default(),
@@ -202,7 +204,7 @@ impl Statement {
             ledger.database = Some(used.clone());
         }
         self.lists = Lists {
-            lengths: line.batches.iter().map(|it| batch::length(it) as u64).collect(),
+            lengths: line.batches.iter().map(|batch| batch::length(batch) as u64).collect(),
             is_cut: line.is_cut(),
         };
         let access = match self.action {
@@ -341,13 +343,21 @@ fn folded(token: &Token, dialect: Dialect) -> String {
 }
 
 fn columns(update: &[Token]) -> String {
-    let (set, condition) = update.split_at(update.iter().position(|it| it.is("WHERE")).unwrap_or(update.len()));
+    let (set, condition) = update.split_at(
+        update
+            .iter()
+            .position(|token| token.is("WHERE"))
+            .unwrap_or(update.len()),
+    );
     fn compared<'a>(tokens: &[Token<'a>]) -> impl Iterator<Item = String> {
-        let is_operator = |it: &Token| it.is("IS") || it.text.first().is_some_and(|sign| b"=<>!".contains(sign));
+        let is_operator =
+            |token: &Token| token.is("IS") || token.text.first().is_some_and(|sign| b"=<>!".contains(sign));
         let pairs = tokens.windows(2).filter(move |pair| is_operator(&pair[1]));
-        pairs.filter_map(|pair| pair[0].name()).map(|it| name(it).into())
+        pairs
+            .filter_map(|pair| pair[0].name())
+            .map(|column| name(column).into())
     }
-    let set = &set[set.iter().position(|it| it.is("SET")).unwrap_or(set.len())..];
+    let set = &set[set.iter().position(|token| token.is("SET")).unwrap_or(set.len())..];
     step::fields(compared(set), compared(condition))
 }
 

@@ -28,7 +28,7 @@ fn a_row_of_sql_is_its_statement_without_the_other_rows() {
         let parts = || text.split(['«', '»']);
         let row = |index| {
             parts()
-                .map(|it| it.split('|').nth(index).unwrap_or(it))
+                .map(|part| part.split('|').nth(index).unwrap_or(part))
                 .collect::<String>()
         };
         let whole = parts().collect::<String>().replace('|', ",");

@@ -76,7 +76,7 @@ fn describe(engine: &Engine, name: &str) -> Result<Option<RunningContainer>> {
     ensure!(!name.is_empty() && name.chars().all(is_plain), missing());
     let found = engine.request_if_exists(async |docker| docker.inspect_container(name, None).await)?;
     // The engine also takes a name such as `db` for the start of an id.
-    let found = found.filter(|it| name.len() >= SHORT_ID || it.name == Some(format!("/{name}")));
+    let found = found.filter(|container| name.len() >= SHORT_ID || container.name == Some(format!("/{name}")));
     let found = found.with_context(missing)?;
     let name = found.name.unwrap_or_default().trim_start_matches('/').to_string();
     let config = found.config.unwrap_or_default();

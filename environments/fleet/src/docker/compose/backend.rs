@@ -139,9 +139,9 @@ impl UserContainers for ComposeHosts {
         let on_agents = || self.fleet.execute_action(action);
         match action {
             Action::Kill { .. } | Action::Fence { .. } => {
-                on_agents().and_then(|_| self.on_each(hosts, |it, _| it.kill()))
+                on_agents().and_then(|_| self.on_each(hosts, |host, _| host.kill()))
             }
-            Action::Pause { .. } => on_agents().and_then(|_| self.on_each(hosts, |it, _| it.set_paused(true))),
+            Action::Pause { .. } => on_agents().and_then(|_| self.on_each(hosts, |host, _| host.set_paused(true))),
             Action::Resume { .. } => {
                 let resumed = self.on_each(hosts, |host, _| host.set_paused(false));
                 on_agents().and(resumed)
@@ -183,7 +183,7 @@ impl UserContainers for ComposeHosts {
             reports.extend(
                 report
                     .map_err(|error| format!("{name}: {error:#}"))?
-                    .map(|it| (*name, it)),
+                    .map(|report| (*name, report)),
             );
         }
         reports.extend(self.fleet.pace(order)?);

@@ -34,14 +34,16 @@ pub(super) fn add(model: &mut Value, image: impl Fn(&str, &str) -> Result<ImageC
             "the service {key} shares the processes of another container"
         );
     }
-    for (key, service) in entries_mut(model, "services").filter(|(key, it)| it["labels"][HOST_LABEL] == key.as_str()) {
+    for (key, service) in
+        entries_mut(model, "services").filter(|(key, service)| service["labels"][HOST_LABEL] == key.as_str())
+    {
         let image = image(key, text(&service["image"]))?;
         // The model is a compose file, in which a dollar sign is doubled.
         let escaped = |words: Option<Vec<String>>| {
             words
                 .iter()
                 .flatten()
-                .map(|it| it.replace('$', "$$"))
+                .map(|word| word.replace('$', "$$"))
                 .collect::<Vec<_>>()
         };
         let own = |key: &str| {
@@ -74,7 +76,7 @@ pub(super) fn add(model: &mut Value, image: impl Fn(&str, &str) -> Result<ImageC
 /// Gives a service the folder [`FOLDER`], unless it has it.
 pub(super) fn mount_program_volume(service: &mut Value) {
     let volume = json!({"type": "volume", "source": PROGRAM_VOLUME, "target": FOLDER, "read_only": true});
-    let others = items(&service["volumes"]).filter(|it| it["target"] != FOLDER);
+    let others = items(&service["volumes"]).filter(|volume| volume["target"] != FOLDER);
     service["volumes"] = others.cloned().chain([volume]).collect();
 }
 

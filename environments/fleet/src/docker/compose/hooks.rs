@@ -75,7 +75,7 @@ impl StartedProjects {
 fn read_project(name: &str, files: &str, env_files: Option<&String>) -> Result<Value> {
     let list = |text: &str| {
         text.split(',')
-            .filter(|it| !it.is_empty())
+            .filter(|part| !part.is_empty())
             .map(String::from)
             .collect::<Vec<_>>()
     };

@@ -153,10 +153,10 @@ impl Host {
     /// A companion that has ended with 0 before the first fault is a job, and never starts again.
     fn forget_jobs(&mut self) {
         let engine = &self.run.engine;
-        let is_done = |it: &String| {
+        let is_done = |container: &String| {
             engine
-                .state(it)
-                .is_ok_and(|it| it.running != Some(true) && it.exit_code == Some(0))
+                .state(container)
+                .is_ok_and(|state| state.running != Some(true) && state.exit_code == Some(0))
         };
         if !std::mem::replace(&mut self.is_signalled, true) {
             self.companions.retain(|companion| !is_done(companion));
@@ -188,7 +188,7 @@ impl Host {
         self.signal(Some("SIGKILL"))?;
         let codes = self
             .all()
-            .map(|it| self.run.engine.await_exit(it))
+            .map(|container| self.run.engine.await_exit(container))
             .collect::<Result<Vec<_>>>()?;
         self.clocks = None;
         Ok(match was_running {
@@ -215,7 +215,7 @@ impl Host {
             let is_up = || {
                 engine
                     .state(container)
-                    .map(|it| it.running == Some(true) && it.restarting != Some(true))
+                    .map(|state| state.running == Some(true) && state.restarting != Some(true))
             };
             changed.or_else(|error| if is_up()? { Err(error) } else { Ok(()) })?;
         }

@@ -164,7 +164,7 @@ impl Blueprint<'_> {
                 .iter()
                 .for_each(|name| service["depends_on"][name] = condition.clone());
         }
-        for source in items_mut(&mut service, "volumes_from").filter(|it| !text(it).starts_with("container:")) {
+        for source in items_mut(&mut service, "volumes_from").filter(|source| !text(source).starts_with("container:")) {
             let (name, mode) = text(source).split_at(text(source).find(':').unwrap_or(text(source).len()));
             *source = json!(format!("{}{mode}", self.names_of(name)[0]));
         }
@@ -293,7 +293,8 @@ impl Blueprint<'_> {
 
 /// Returns the sidecars of a copy that have a fixed address.
 pub(super) fn sidecars_with_fixed_address(model: &Value) -> impl Iterator<Item = &str> {
-    let is_fixed = |service: &Value| entries(&service["networks"]).any(|(_, it)| it.get("ipv4_address").is_some());
+    let is_fixed =
+        |service: &Value| entries(&service["networks"]).any(|(_, network)| network.get("ipv4_address").is_some());
     let sidecars = entries(&model["services"]).filter(|(_, service)| service["labels"][ROLE] == SIDECAR);
     sidecars
         .filter(move |(_, service)| is_fixed(service))

@@ -18,8 +18,9 @@ use std::time::Duration;
 /// Returns the first thing with which a project uses a network of the user.
 fn shared_network(model: &Value) -> Option<String> {
     let is_foreign = |mode: &Value| mode == "host" || text(mode).starts_with("container:");
-    let service = entries(&model["services"]).find(|(_, it)| is_foreign(&it["network_mode"]) && it["scale"] != 0);
-    let network = entries(&model["networks"]).find(|(_, it)| it["external"] == true);
+    let service =
+        entries(&model["services"]).find(|(_, service)| is_foreign(&service["network_mode"]) && service["scale"] != 0);
+    let network = entries(&model["networks"]).find(|(_, network)| network["external"] == true);
     service
         .map(|(key, _)| format!("the service {key}"))
         .or(network.map(|(key, _)| format!("the network {key}")))
@@ -45,7 +46,7 @@ pub(super) fn check(model: &Value, settings: Option<&Settings>) -> Result<Option
 /// Returns `settings` with the names that the engine resolves inside the copy.
 fn with_own_names(model: &Value, settings: &Settings) -> Settings {
     let mut names: Vec<_> = entries(&model["networks"])
-        .map(|(_, it)| format!("*.{}", text(&it["name"])))
+        .map(|(_, network)| format!("*.{}", text(&network["name"])))
         .collect();
     for (key, service) in entries(&model["services"]) {
         let aliases = entries(&service["networks"]).flat_map(|(_, network)| items(&network["aliases"]));
@@ -57,7 +58,7 @@ fn with_own_names(model: &Value, settings: &Settings) -> Settings {
         names.extend(
             service["domainname"]
                 .as_str()
-                .map(|it| format!("{}.{it}", text(&service["hostname"]))),
+                .map(|domain| format!("{}.{domain}", text(&service["hostname"]))),
         );
     }
     let mut settings = settings.clone();
@@ -81,7 +82,9 @@ pub(super) fn add(
         } else if service["labels"].get(HOST_LABEL).is_some() {
             let of_image = image(key, text(&service["image"]))?.env.unwrap_or_default();
             let own = |name: &str| {
-                let inherited = of_image.iter().find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+                let inherited = of_image
+                    .iter()
+                    .find_map(|variable| variable.strip_prefix(name)?.strip_prefix('='));
                 let written = service["environment"][name].as_str().map(String::from);
                 written.or(inherited.map(|value| value.replace('$', "$$")))
             };

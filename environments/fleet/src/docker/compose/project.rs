@@ -77,7 +77,8 @@ impl Project {
     /// Returns each service that keeps running, with its number of replicas. A service is a job if another one waits
     /// for its completion.
     pub fn lasting_services(&self) -> Vec<(&str, u64)> {
-        let counted = entries(&self.0["services"]).map(|(name, it)| (name.as_str(), it["scale"].as_u64().unwrap_or(1)));
+        let counted =
+            entries(&self.0["services"]).map(|(name, service)| (name.as_str(), service["scale"].as_u64().unwrap_or(1)));
         let is_job = |name| self.is_awaited(name, "service_completed_successfully");
         counted.filter(|(name, count)| *count > 0 && !is_job(name)).collect()
     }
@@ -243,7 +244,7 @@ fn make_valid_input(service: &mut Value, services: &Value) {
         let name = text(reference).strip_prefix("container:")?;
         let (name, mode) = name.split_at(name.find(':').unwrap_or(name.len()));
         entries(services)
-            .find(|(_, it)| it["container_name"] == name)
+            .find(|(_, service)| service["container_name"] == name)
             .map(|(key, _)| format!("{key}{mode}"))
     };
     for key in ["network_mode", "pid", "ipc"] {

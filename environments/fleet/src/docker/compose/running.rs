@@ -108,9 +108,9 @@ impl RunningProject {
         let name = project_name(&run.id);
         let program = run.agent_path(&config.program)?;
         let (model, network) = create(&run, &mut project, settings, &program, stand_in, has_gates)?;
-        let gatekeeper = |it: &ComposeContainer| {
-            let host = it.host;
-            let container = container_of(&name, it.host);
+        let gatekeeper = |container: &ComposeContainer| {
+            let host = container.host;
+            let container = container_of(&name, container.host);
             let visitor = Visitor::create(&run, &container, &sidecar_of(&container), &program)?;
             Ok(Gatekeeper {
                 host,
@@ -127,7 +127,7 @@ impl RunningProject {
         let sidecars: Vec<_> = settings
             .containers
             .iter()
-            .map(|it| sidecar_of(&container_of(&name, it.host)))
+            .map(|container| sidecar_of(&container_of(&name, container.host)))
             .collect();
         let startup = Startup {
             run: &run,
@@ -151,25 +151,31 @@ impl RunningProject {
             let ended = startup.settle(&containers)?;
             Ok((
                 jobs_among(&ended, settings)?,
-                ended.iter().map(|it| it.name.clone()).collect::<Vec<_>>(),
+                ended.iter().map(|container| container.name.clone()).collect::<Vec<_>>(),
             ))
         };
         let is_done = AtomicBool::new(false);
         let (started, watched) = std::thread::scope(|scope| {
             let watchers: Vec<_> = gatekeepers
                 .iter_mut()
-                .map(|it| scope.spawn(|| it.watch(&run, &is_done)))
+                .map(|gatekeeper| scope.spawn(|| gatekeeper.watch(&run, &is_done)))
                 .collect();
             let started = up();
             is_done.store(true, Ordering::Relaxed);
             let watched = watchers
                 .into_iter()
-                .try_for_each(|it| it.join().expect("the thread does not panic"));
+                .try_for_each(|watcher| watcher.join().expect("the thread does not panic"));
             (started, watched)
         });
         watched.map_err(Obstacle)?;
         let (jobs, ended) = started.map_err(|error: anyhow::Error| {
-            let last_words = |it: &Container| Some(format!("\n  {}: {}", it.service, outputs[&it.name].last_line()?));
+            let last_words = |container: &Container| {
+                Some(format!(
+                    "\n  {}: {}",
+                    container.service,
+                    outputs[&container.name].last_line()?
+                ))
+            };
             anyhow!(
                 "{error:#}{}",
                 containers.iter().filter_map(last_words).collect::<String>()
@@ -230,7 +236,8 @@ impl RunningProject {
         for part in parts.clone() {
             hooks.add(&part.name, self.project.service(&part.service));
         }
-        let (own, companions): (Vec<_>, Vec<_>) = parts.map(|part| part.name.clone()).partition(|it| *it == container);
+        let (own, companions): (Vec<_>, Vec<_>) =
+            parts.map(|part| part.name.clone()).partition(|part| *part == container);
         ensure!(
             !own.is_empty(),
             "the host {name} has ended with 0: add its service to `jobs` in [compose]"
@@ -247,7 +254,9 @@ impl RunningProject {
         let output = self.output(&container)?.merged_with(others)?;
         let gatekeeper = {
             let mut all = self.gatekeepers.lock().expect("the mutex is not poisoned");
-            all.iter().position(|it| it.host == name).map(|at| all.swap_remove(at))
+            all.iter()
+                .position(|gatekeeper| gatekeeper.host == name)
+                .map(|at| all.swap_remove(at))
         };
         let sidecar = sidecar_of(&container);
         let program = run.agent_path(&config.program)?;
@@ -356,11 +365,23 @@ fn keep_packets(run: &ContainerRun, host: Name, program: &str) -> Result<()> {
 
 /// Returns the services of the hosts that have ended. Each of them must be a server, with all its replicas.
 fn jobs_among(ended: &[&Container], settings: &Compose) -> Result<Vec<String>> {
-    let has_ended = |host: Name, service: &str| ended.iter().any(|it| it.host == Some(host) && it.service == service);
+    let has_ended = |host: Name, service: &str| {
+        ended
+            .iter()
+            .any(|container| container.host == Some(host) && container.service == service)
+    };
     let mut jobs = Vec::new();
-    for job in settings.containers.iter().filter(|it| has_ended(it.host, &it.service)) {
-        let mut replicas = settings.containers.iter().filter(|it| it.service == job.service);
-        let is_job = job.role != HostRole::Candidate && replicas.all(|it| has_ended(it.host, &it.service));
+    for job in settings
+        .containers
+        .iter()
+        .filter(|container| has_ended(container.host, &container.service))
+    {
+        let mut replicas = settings
+            .containers
+            .iter()
+            .filter(|container| container.service == job.service);
+        let is_job =
+            job.role != HostRole::Candidate && replicas.all(|replica| has_ended(replica.host, &replica.service));
         ensure!(
             is_job,
             "the host {} has ended with exit status 0, but must keep running",

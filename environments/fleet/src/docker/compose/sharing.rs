@@ -88,11 +88,12 @@ fn access_to_machine(service: &Value, settings: &Compose) -> Vec<String> {
         }
     }
     // Older versions of Compose print a device as text.
-    let devices = items(&service["devices"]).filter_map(|it| text(it.get("source").unwrap_or(it)).split(':').next());
+    let devices =
+        items(&service["devices"]).filter_map(|device| text(device.get("source").unwrap_or(device)).split(':').next());
     let is_disk = |device: &&str| {
         Path::new(device)
             .metadata()
-            .is_ok_and(|it| it.file_type().is_block_device())
+            .is_ok_and(|metadata| metadata.file_type().is_block_device())
     };
     found.extend(devices.filter(is_disk).map(|device| format!("the disk {device}")));
     found
@@ -103,7 +104,7 @@ fn rights_on_machine(service: &Value) -> Vec<String> {
     let mut commands = items(&service["post_start"])
         .chain(items(&service["pre_stop"]))
         .chain([service]);
-    let is_privileged = commands.any(|it| it["privileged"] == true);
+    let is_privileged = commands.any(|command| command["privileged"] == true);
     let mut found: Vec<_> = is_privileged.then(|| "`privileged`".to_string()).into_iter().collect();
     let namespaces = ["uts", "cgroup"].into_iter().filter(|key| service[key] == "host");
     found.extend(namespaces.map(|key| format!("`{key}: host`")));
@@ -123,7 +124,8 @@ pub(super) fn check(model: &Value, settings: &Compose) -> Result<()> {
     }
     let mut names = share.services.clone();
     let mut lines = String::new();
-    for (key, service) in entries(&model["services"]).filter(|(_, it)| it["scale"] != 0 || it.get("provider").is_some())
+    for (key, service) in
+        entries(&model["services"]).filter(|(_, service)| service["scale"] != 0 || service.get("provider").is_some())
     {
         let access = access_to_machine(service, settings);
         if !access.is_empty() && !share.services.contains(key) {

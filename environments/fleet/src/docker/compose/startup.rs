@@ -82,7 +82,9 @@ impl Startup<'_> {
         loop {
             let known: Vec<_> = containers.iter().zip(was_ready.iter().copied()).collect();
             let is_patient = last_ready.elapsed() < JOB_PATIENCE;
-            let states = map_concurrently(&known, |(it, was_ready)| self.progress(it, is_patient && !was_ready));
+            let states = map_concurrently(&known, |(container, was_ready)| {
+                self.progress(container, is_patient && !was_ready)
+            });
             let mut ended = Vec::new();
             let mut is_settled = true;
             for ((container, state), was_ready) in containers.iter().zip(states).zip(&mut was_ready) {

@@ -121,7 +121,7 @@ fn the_other_keys_stay_with_the_container_or_with_its_network() {
     let of_network = json!({"hostname": "h", "expose": ["80"], "dns": ["10.0.0.1"], "extra_hosts": ["x=10.0.0.2"]});
     let service: Value = entries(&own)
         .chain(entries(&of_network))
-        .map(|(key, it)| (key.clone(), it.clone()))
+        .map(|(key, value)| (key.clone(), value.clone()))
         .collect();
     let services = &copy(json!({"services": {"db": service}}), json!({})).0["services"];
     entries(&own).for_each(|(key, value)| assert_eq!(services["db"][key], *value, "{key}"));

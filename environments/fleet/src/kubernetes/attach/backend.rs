@@ -395,7 +395,10 @@ impl UserContainers for AttachedPods {
                 follower?.end();
                 exit.exit_reason = "the pod was deleted".into();
                 exit.is_host_lost = false;
-            } else if let Some(outcome) = follower.filter(|_| !exit.is_host_lost).and_then(|it| it.outcome()) {
+            } else if let Some(outcome) = follower
+                .filter(|_| !exit.is_host_lost)
+                .and_then(|follower| follower.outcome())
+            {
                 // The program has not crashed if its log is unreadable.
                 exit.is_host_lost = outcome.is_err();
                 exit.exit_reason = outcome.unwrap_or_else(|why| why);

@@ -112,7 +112,8 @@ impl Agents {
                 return Ok(pod);
             }
             let reason = state["waiting"]["reason"].as_str().unwrap_or_default();
-            let has_failed = state["terminated"].is_object() || FATAL_REASONS.iter().any(|it| reason.starts_with(it));
+            let has_failed =
+                state["terminated"].is_object() || FATAL_REASONS.iter().any(|fatal| reason.starts_with(fatal));
             ensure!(
                 !has_failed && Instant::now() < deadline,
                 "the agent in the pod {name} does not start: {state}; check --pod-image"

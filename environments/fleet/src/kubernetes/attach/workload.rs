@@ -135,7 +135,7 @@ impl Replica {
     }
 
     fn status(&self) -> &Value {
-        let status = items(&self.0["status"]["containerStatuses"]).find(|it| it["name"] == self.container());
+        let status = items(&self.0["status"]["containerStatuses"]).find(|status| status["name"] == self.container());
         status.unwrap_or(&Value::Null)
     }
 
@@ -166,8 +166,9 @@ impl Replica {
 
     /// Returns the mount with the token of the service account, if the tested container has it.
     pub fn account_mount(&self) -> Option<&Value> {
-        let container = items(&self.0["spec"]["containers"]).find(|it| it["name"] == self.container())?;
-        items(&container["volumeMounts"]).find(|it| it["mountPath"] == ACCOUNT_FOLDER && it["subPath"].is_null())
+        let container = items(&self.0["spec"]["containers"]).find(|container| container["name"] == self.container())?;
+        items(&container["volumeMounts"])
+            .find(|mount| mount["mountPath"] == ACCOUNT_FOLDER && mount["subPath"].is_null())
     }
 
     /// Returns the words by which a program can identify its pod, separated by spaces.
@@ -205,7 +206,8 @@ impl Replica {
 
     pub fn check_unused(&self) -> Result<()> {
         // The tracer of an ended run may still wait for its binary.
-        let agents = items(&self.0["spec"]["ephemeralContainers"]).filter(|it| it["targetContainerName"].is_null());
+        let agents = items(&self.0["spec"]["ephemeralContainers"])
+            .filter(|container| container["targetContainerName"].is_null());
         let mut agents = agents.map(|container| text(&container["name"]));
         ensure!(
             !agents.any(|name| name.starts_with(AGENT_PREFIX) && self.state_of_agent(name)["terminated"].is_null()),

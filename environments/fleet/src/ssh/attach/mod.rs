@@ -60,8 +60,8 @@ fn selected_machines(plan: &Plan) -> Result<Vec<(usize, ListedMachine)>> {
         let mut patterns = tables.iter().flat_map(|(_, keys)| &keys.machines);
         let unknown = patterns.find(|pattern| !known.iter().any(|(name, groups)| is_named(pattern, name, groups)));
         let names = known.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-        unknown.map_or(Ok(()), |it| {
-            bail!("machines has '{it}', which is no machine or group: expected one of {names}")
+        unknown.map_or(Ok(()), |pattern| {
+            bail!("machines has '{pattern}', which is no machine or group: expected one of {names}")
         })
     };
     if plan.environment == Environment::Vagrant {
@@ -86,13 +86,13 @@ fn selected_machines(plan: &Plan) -> Result<Vec<(usize, ListedMachine)>> {
     check_patterns(
         &machines
             .iter()
-            .map(|it| (it.name.as_str(), &it.groups[..]))
+            .map(|machine| (machine.name.as_str(), &machine.groups[..]))
             .collect::<Vec<_>>(),
     )?;
     Ok(machines
         .into_iter()
         .enumerate()
-        .filter(|(_, it)| is_selected(&it.name, &it.groups))
+        .filter(|(_, machine)| is_selected(&machine.name, &machine.groups))
         .collect())
 }
 
@@ -119,7 +119,7 @@ fn examine(plan: &Plan, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Ve
     });
     let errors: Vec<_> = surveys
         .iter()
-        .filter_map(|it| Some(format!("{:#}", it.as_ref().err()?)))
+        .filter_map(|survey| Some(format!("{:#}", survey.as_ref().err()?)))
         .collect();
     ensure!(
         errors.is_empty(),
@@ -136,10 +136,10 @@ fn examine(plan: &Plan, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Ve
 pub fn targets(plan: &Plan) -> Result<Vec<Machine>> {
     let tables = tables(plan);
     let listed = selected_machines(plan)?;
-    let tables_of = |it: &ListedMachine| {
+    let tables_of = |machine: &ListedMachine| {
         tables
             .iter()
-            .filter(|t| selects(t.1, &it.name, &it.groups))
+            .filter(|t| selects(t.1, &machine.name, &machine.groups))
             .collect::<Vec<_>>()
     };
     let wanted: Vec<_> = listed
@@ -174,13 +174,15 @@ pub fn targets(plan: &Plan) -> Result<Vec<Machine>> {
         target.name = name.clone();
         target.hostname = survey.hostname.clone();
         target.units = survey.units.clone();
-        target.virtual_address = survey.virtual_address.filter(|ip| surveys.iter().any(|it| it.has(*ip)));
+        target.virtual_address = survey
+            .virtual_address
+            .filter(|ip| surveys.iter().any(|survey| survey.has(*ip)));
         target.grace = survey.grace.filter(|_| is_judged);
         targets.push(target);
     }
     for unit in tables.iter().flat_map(|(_, keys)| &keys.units) {
         ensure!(
-            surveys.iter().any(|it| it.units.contains(unit)),
+            surveys.iter().any(|survey| survey.units.contains(unit)),
             "no machine has the unit {unit}"
         );
     }

@@ -182,7 +182,7 @@ mod tests {
     fn survey(unit: &str, addresses: &[&str]) -> Result<Survey> {
         let addresses: String = addresses
             .iter()
-            .map(|it| format!("2: {};", it.replace(' ', " inet ")))
+            .map(|address| format!("2: {};", address.replace(' ', " inet ")))
             .collect();
         let lines = [
             "systemd",
@@ -204,8 +204,8 @@ mod tests {
     fn a_unit_must_run_a_program() {
         let units = |unit| {
             survey(unit, &["eth0 10.0.0.1/24"])
-                .map(|it| it.units)
-                .map_err(|it| it.to_string())
+                .map(|survey| survey.units)
+                .map_err(|error| error.to_string())
         };
         assert_eq!(units("LoadState=loaded ActiveState=active MainPID=7").unwrap(), ["db"]);
         assert!(units("LoadState=not-found ActiveState=inactive").unwrap().is_empty());

@@ -26,9 +26,11 @@ pub(super) fn remember(state: &StateDir, units: &[Unit]) -> Result<(), String> {
         let mut found = listed(state, unit);
         let mut next = unit.companions.clone();
         while !next.is_empty() {
-            let active = Unit::read(&next)?.into_iter().filter(|it| it.state == "active");
-            let new = active.filter(|it| it.id != unit.id && found.insert(it.id.clone()));
-            next = new.flat_map(|it| it.companions).collect();
+            let active = Unit::read(&next)?
+                .into_iter()
+                .filter(|companion| companion.state == "active");
+            let new = active.filter(|companion| companion.id != unit.id && found.insert(companion.id.clone()));
+            next = new.flat_map(|companion| companion.companions).collect();
         }
         let written = fs::write(list_file(state, unit), found.into_iter().collect::<Vec<_>>().join("\n"));
         written.map_err(|error| format!("failed to note the units that depend on {}: {error}", unit.id))?;
@@ -49,9 +51,11 @@ pub(super) fn start_with(
         Unit::read(&names)?
     };
     // A unit with a fault of its own stays down until its healing.
-    companions.retain(|it| !list_file(state, it).exists());
+    companions.retain(|companion| !list_file(state, companion).exists());
     // A socket does not start while its service runs.
-    let (sockets, others): (Vec<_>, Vec<_>) = companions.iter().partition(|it| it.id.ends_with(".socket"));
+    let (sockets, others): (Vec<_>, Vec<_>) = companions
+        .iter()
+        .partition(|companion| companion.id.ends_with(".socket"));
     start(&sockets);
     start_units()?;
     start(&others);

@@ -16,7 +16,7 @@ const SIZE: usize = 128;
 
 /// Corrects the structure that `call` has filled.
 pub(super) fn correct(call: &Call, past: &Past, memory: &File) -> Option<()> {
-    let address = call.arguments[INSPECTIONS.iter().find(|it| it.0 == call.number)?.1];
+    let address = call.arguments[INSPECTIONS.iter().find(|inspection| inspection.0 == call.number)?.1];
     let positions = if call.number == libc::SYS_statx { STATX } else { STAT };
     let mut bytes = [0; SIZE];
     memory.read_exact_at(&mut bytes, address).ok()?;

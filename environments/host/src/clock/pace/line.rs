@@ -106,7 +106,7 @@ impl Past {
         let [boot, wall] = [libc::CLOCK_BOOTTIME, libc::CLOCK_REALTIME].map(|clock| monotonic + offset_of(clock));
         // Files get their stamps from a coarse clock, and a skip wakes their writers at once. The first line is a skip
         // from the real time.
-        let is_skip = self.0.last().is_none_or(|it| it.line.at == line.at);
+        let is_skip = self.0.last().is_none_or(|period| period.line.at == line.at);
         let first_stamp = if is_skip {
             skew_params::read(libc::CLOCK_REALTIME_COARSE)
         } else {
@@ -123,13 +123,13 @@ impl Past {
 
     /// Returns how far the clocks were ahead when a process began at the boot time `start`.
     pub fn lead_of_process(&self, start: i64) -> Option<i64> {
-        let period = self.0.iter().rfind(|it| it.boot <= start)?;
+        let period = self.0.iter().rfind(|period| period.boot <= start)?;
         Some(period.line.lead_at(period.monotonic + start - period.boot))
     }
 
     /// Returns how far the clocks were ahead when the kernel gave `stamp` to a file.
     pub fn lead_of_file(&self, stamp: i64) -> Option<i64> {
-        let period = self.0[..self.0.partition_point(|it| it.first_stamp <= stamp)].last()?;
+        let period = self.0[..self.0.partition_point(|period| period.first_stamp <= stamp)].last()?;
         Some(period.line.lead_at(period.monotonic + stamp - period.wall))
     }
 }

@@ -54,7 +54,7 @@ pub(super) fn ends_start(call: &Call) -> bool {
 
 /// If `call` opens `/proc/cpuinfo`, returns a call with the empty end of this path, which names no file.
 pub(super) fn without_cpu_info(mut call: Call, memory: &File) -> Option<Call> {
-    let position = OPENINGS.iter().find(|it| it.0 == call.number)?.1;
+    let position = OPENINGS.iter().find(|opening| opening.0 == call.number)?.1;
     let mut path = [0; CPU_INFO.len()];
     memory.read_exact_at(&mut path, call.arguments[position]).ok()?;
     call.arguments[position] += CPU_INFO.len() as u64 - 1;

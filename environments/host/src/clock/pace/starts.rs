@@ -17,7 +17,10 @@ pub(super) const CALLS_UNTIL_READ: u8 = 16;
 /// Returns `true` if `call` opens the file `stat` of a process.
 pub(super) fn opens_stat(call: &Call, memory: &File) -> bool {
     let mut path = [0; 24];
-    let position = OPENINGS.iter().find(|it| it.0 == call.number).map(|it| it.1);
+    let position = OPENINGS
+        .iter()
+        .find(|opening| opening.0 == call.number)
+        .map(|opening| opening.1);
     let length = position.and_then(|position| memory.read_at(&mut path, call.arguments[position]).ok());
     let path = path[..length.unwrap_or(0)].split(|byte| *byte == 0).next();
     path.and_then(|path| path.strip_prefix(b"/proc/")?.strip_suffix(b"/stat"))
@@ -38,7 +41,7 @@ pub(super) fn correct(read: &Call, length: i64, past: &Past, memory: &File) -> O
     let [_, address, capacity, ..] = read.arguments;
     let mut bytes = vec![0; usize::try_from(length).ok()?];
     memory.read_exact_at(&mut bytes, address).ok()?;
-    let text = corrected(past, str::from_utf8(&bytes).ok().filter(|it| it.ends_with('\n'))?)?;
+    let text = corrected(past, str::from_utf8(&bytes).ok().filter(|text| text.ends_with('\n'))?)?;
     (text.len() as u64 <= capacity).then(|| memory.write_all_at(text.as_bytes(), address).ok())??;
     Some(text.len() as i64)
 }

@@ -143,7 +143,7 @@ pub(super) fn serve() -> i32 {
             answer(
                 serde_json::from_str(&line)
                     .map_err(|e| e.to_string())
-                    .and_then(|it| tracer.obey(it)),
+                    .and_then(|order| tracer.obey(order)),
             );
         }
     }
@@ -209,7 +209,10 @@ impl Tracer {
                 .then(|| self.take_busy_time())
                 .unwrap_or(0),
             is_running: matches!(order, Order::Pace(PaceOrder::FindRunning))
-                && self.threads.iter().any(|(tid, it)| !it.is_stopped && is_running(*tid)),
+                && self
+                    .threads
+                    .iter()
+                    .any(|(tid, thread)| !thread.is_stopped && is_running(*tid)),
             processes,
             is_skewed: self.skew != SkewParams::default(),
             obstacle: self.obstacle.clone(),
@@ -221,7 +224,10 @@ impl Tracer {
     /// Handles the stops of a new process until it has its filter.
     fn await_injected_calls(&mut self, pid: i32) -> Result<(), String> {
         let is_borrowed = |thread: &Thread| matches!(thread.inside, Some((_, Purpose::Borrowed(_))));
-        while self.processes.get(&pid).is_some_and(|it| !it.injected_calls.is_empty())
+        while self
+            .processes
+            .get(&pid)
+            .is_some_and(|process| !process.injected_calls.is_empty())
             || self.threads.get(&pid).is_some_and(is_borrowed)
         {
             let mut status = 0;
@@ -240,7 +246,7 @@ impl Tracer {
         let all = self
             .threads
             .iter_mut()
-            .map(|(tid, it)| (*tid, &mut it.busy))
+            .map(|(tid, thread)| (*tid, &mut thread.busy))
             .chain([own]);
         let since = |(tid, before): (i32, &mut u64)| {
             let now = busy_time(tid).max(*before);
@@ -264,9 +270,13 @@ impl Tracer {
             process
                 .injected_calls
                 .extend(process.settings.keys().map(|key| InjectedCall::Repeat(*key)));
-            let running = || self.threads.iter().filter(|(_, it)| it.pid == *pid && !it.is_stopped);
+            let running = || {
+                self.threads
+                    .iter()
+                    .filter(|(_, thread)| thread.pid == *pid && !thread.is_stopped)
+            };
             let mut wanted: Vec<_> = running()
-                .filter(|(_, it)| matches!(it.inside, Some((_, Purpose::Wait(_)))))
+                .filter(|(_, thread)| matches!(thread.inside, Some((_, Purpose::Wait(_)))))
                 .collect();
             if wanted.is_empty() && !process.injected_calls.is_empty() {
                 wanted.extend(running().next());
@@ -302,7 +312,7 @@ impl Tracer {
         let patched = self
             .processes
             .iter()
-            .filter_map(|(pid, it)| Some((pid, &it.memory, it.clocks.as_ref()?)));
+            .filter_map(|(pid, process)| Some((pid, &process.memory, process.clocks.as_ref()?)));
         let mut count = 0;
         for (pid, memory, clocks) in patched {
             match clocks.has_parameters(memory, &self.parameters) {
@@ -321,7 +331,9 @@ impl Tracer {
 
     /// Registers a thread, and its process if that is new. A child has the clocks that its parent had.
     fn add_thread(&mut self, tid: i32) {
-        let pid = status_field(tid, "Tgid:").and_then(|it| it.parse().ok()).unwrap_or(tid);
+        let pid = status_field(tid, "Tgid:")
+            .and_then(|field| field.parse().ok())
+            .unwrap_or(tid);
         let busy = busy_time(tid);
         self.threads.insert(
             tid,
@@ -364,9 +376,9 @@ impl Tracer {
     /// Notes that a process has started a program. Its other threads have ended.
     fn restart(&mut self, pid: i32) {
         self.threads.retain(|tid, thread| thread.pid != pid || *tid == pid);
-        self.threads.entry(pid).and_modify(|it| {
-            it.inside = None;
-            it.interrupted = None;
+        self.threads.entry(pid).and_modify(|thread| {
+            thread.inside = None;
+            thread.interrupted = None;
         });
         let old = self.processes.remove(&pid);
         self.add_process(pid, true);
@@ -378,7 +390,7 @@ impl Tracer {
         if let Some(server) = redis::server(pid) {
             self.threads
                 .entry(pid)
-                .and_modify(|it| it.first_calls = redis::FIRST_CALLS);
+                .and_modify(|thread| thread.first_calls = redis::FIRST_CALLS);
             self.tolerance = self.tolerance.or(server.tolerance);
             if server.keeps_counter {
                 self.note_obstacle(
@@ -389,7 +401,7 @@ impl Tracer {
         }
         let program = std::fs::metadata(format!("/proc/{pid}/exe"));
         let is_other_user = |owner: u32| status_field(pid, "Uid:") != Some(owner.to_string());
-        if program.is_ok_and(|it| it.mode() & libc::S_ISUID != 0 && is_other_user(it.uid())) {
+        if program.is_ok_and(|metadata| metadata.mode() & libc::S_ISUID != 0 && is_other_user(metadata.uid())) {
             self.note_obstacle(pid, "changes its user, which a traced program cannot do");
         }
     }
@@ -431,10 +443,13 @@ impl Tracer {
         let has_injected_calls = |thread: &Thread| {
             self.processes
                 .get(&thread.pid)
-                .is_some_and(|it| !it.injected_calls.is_empty())
+                .is_some_and(|process| !process.injected_calls.is_empty())
         };
-        let is_watched = self.threads.get(&tid).is_some_and(|it| {
-            it.inside.is_some() || it.stat_file.is_some() || it.first_calls > 0 || has_injected_calls(it)
+        let is_watched = self.threads.get(&tid).is_some_and(|thread| {
+            thread.inside.is_some()
+                || thread.stat_file.is_some()
+                || thread.first_calls > 0
+                || has_injected_calls(thread)
         });
         let _ = request(
             if is_watched {
@@ -491,16 +506,16 @@ impl Tracer {
                 return None;
             }
             (call, Purpose::ReadingStat)
-        } else if OPENINGS.iter().any(|it| it.0 == call.number) {
+        } else if OPENINGS.iter().any(|opening| opening.0 == call.number) {
             starts::opens_stat(&call, memory).then_some((call, Purpose::OpeningStat))?
-        } else if INSPECTIONS.iter().any(|it| it.0 == call.number) {
+        } else if INSPECTIONS.iter().any(|inspection| inspection.0 == call.number) {
             (*line != TimeLine::default()).then_some((call, Purpose::InspectingFile))?
         } else if READINGS.contains(&call.number) {
             (call, Purpose::Reading)
         } else if call.timeout().is_some() {
             let repeated = thread.interrupted.take().filter(|(before, _)| *before == call);
             let deadline = repeated
-                .map(|it| it.1)
+                .map(|interrupted| interrupted.1)
                 .or_else(|| waits::deadline(&call, memory, line))?;
             (
                 waits::shortened(call, deadline, memory, free, line)?,

@@ -99,7 +99,10 @@ pub(super) fn correct_reading(call: &Call, result: i64, memory: &File, parameter
         libc::CLOCK_MONOTONIC_COARSE => libc::CLOCK_MONOTONIC,
         other => other,
     };
-    let index = ALL.iter().position(|it| it.id == precise).expect("the clock is paced");
+    let index = ALL
+        .iter()
+        .position(|clock| clock.id == precise)
+        .expect("the clock is paced");
     let time = parameters.0[index].skewed_time(crate::clock::skew_params::read(clock));
     // The address can be null.
     let _ = match unit {

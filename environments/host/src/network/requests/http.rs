@@ -20,17 +20,22 @@ pub fn step(data: &[u8], wanted: &FailingRequests, status: (u16, &str)) -> Step 
         Ok(Status::Partial) => return Step::Incomplete,
         Err(_) => return Step::Foreign,
     };
-    let header = |name: &str| request.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    let header = |name: &str| {
+        request
+            .headers
+            .iter()
+            .find(|header| header.name.eq_ignore_ascii_case(name))
+    };
     let method = request.method.unwrap_or_default();
     let target = request.path.unwrap_or_default();
     let path = target.split('?').next().unwrap_or_default();
-    let has_method = |list: &String| list.split(',').any(|it| it.trim().eq_ignore_ascii_case(method));
+    let has_method = |list: &String| list.split(',').any(|listed| listed.trim().eq_ignore_ascii_case(method));
     let is_chosen = wanted.method.as_ref().is_none_or(has_method)
         && wanted
             .path
             .as_ref()
             .is_none_or(|pattern| wildcard::matches(pattern, path));
-    let declared = header("content-length").and_then(|it| str::from_utf8(it.value).ok()?.trim().parse().ok());
+    let declared = header("content-length").and_then(|length| str::from_utf8(length.value).ok()?.trim().parse().ok());
     let body = match header("transfer-encoding") {
         // Such a client waits for an answer before it sends more, and may then change the protocol.
         _ if header("expect").or(header("upgrade")).is_some() && !is_chosen => return Step::Foreign,

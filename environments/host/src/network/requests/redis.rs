@@ -73,7 +73,9 @@ fn number(data: &[u8], position: &mut usize, mark: u8) -> Result<usize, Step> {
     let rest = &data[*position..];
     let line = &rest[..=rest.iter().position(|byte| *byte == b'\n').ok_or(Step::Incomplete)?];
     *position += line.len();
-    let digits = line.strip_prefix(&[mark]).and_then(|it| str::from_utf8(it).ok());
+    let digits = line
+        .strip_prefix(&[mark])
+        .and_then(|digits| str::from_utf8(digits).ok());
     let number = digits.and_then(|digits| digits.trim_end().parse::<u32>().ok());
     number.map(|number| number as usize).ok_or(Step::Foreign)
 }

@@ -61,7 +61,7 @@ fn token_length(text: &[u8]) -> usize {
         },
         _ => text
             .iter()
-            .take_while(|it| is_letter(it) || **it == b'$')
+            .take_while(|byte| is_letter(byte) || **byte == b'$')
             .count()
             .max(1),
     }

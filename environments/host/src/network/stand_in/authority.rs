@@ -38,7 +38,7 @@ fn begin(subject: &str, issuer: Option<&X509>) -> io::Result<(X509Builder, PKey<
     builder.set_version(2)?;
     builder.set_serial_number(&*serial.to_asn1_integer()?)?;
     builder.set_subject_name(&name)?;
-    builder.set_issuer_name(issuer.map_or(&*name, |it| it.subject_name()))?;
+    builder.set_issuer_name(issuer.map_or(&*name, |issuer| issuer.subject_name()))?;
     builder.set_not_before(&*Asn1Time::from_unix(0)?)?;
     builder.set_not_after(&*Asn1Time::days_from_now(36_500)?)?;
     builder.set_pubkey(&key)?;
@@ -71,7 +71,9 @@ impl Authority {
             KeyUsage::new().critical().digital_signature().build()?,
             ExtendedKeyUsage::new().server_auth().build()?,
         ];
-        extensions.into_iter().try_for_each(|it| builder.append_extension(it))?;
+        extensions
+            .into_iter()
+            .try_for_each(|extension| builder.append_extension(extension))?;
         let signer = PKey::private_key_from_pem(self.key.as_bytes())?;
         builder.sign(&signer, MessageDigest::sha256())?;
         let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls())?;

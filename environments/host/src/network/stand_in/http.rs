@@ -45,7 +45,10 @@ fn exchange(session: &mut Session, answers: &BTreeMap<String, Answer>) -> io::Re
     head.parse(&bytes)
         .map_err(|_| unreadable(Unreadable::UnknownProtocol))?;
     let header = |name: &str| {
-        let found = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
+        let found = head
+            .headers
+            .iter()
+            .find(|header| header.name.eq_ignore_ascii_case(name))?;
         std::str::from_utf8(found.value).ok().filter(|value| !value.is_empty())
     };
     if complete.is_none() && header("expect").is_some() {
@@ -82,7 +85,8 @@ fn exchange(session: &mut Session, answers: &BTreeMap<String, Answer>) -> io::Re
         is_cut: request.is_cut,
         ..session.served(kind, request.line)
     };
-    let stays = head.version == Some(1) && header("connection").is_none_or(|it| !it.to_lowercase().contains("close"));
+    let stays =
+        head.version == Some(1) && header("connection").is_none_or(|options| !options.to_lowercase().contains("close"));
     session.answer(served, &response(&answer, method, stays))?;
     Ok(stays)
 }

@@ -43,7 +43,7 @@ impl Settings {
     /// Returns `true` if `name` leads to the stand-in.
     pub fn covers(&self, name: &str) -> bool {
         let is_among = |patterns: &[String]| patterns.iter().any(|pattern| matches(pattern, name));
-        self.names.iter().any(|it| it == name)
+        self.names.iter().any(|covered| covered == name)
             || (name.contains('.') && is_among(&self.names) && !is_among(&self.inside))
     }
 

@@ -41,7 +41,11 @@ fn each_complete_request_gets_the_nearest_answer() {
         POST /v1/x HTTP/1.1\nHost: a.test\nExpect: 100-continue\nTransfer-Encoding: chunked\n\n1\nc\n1\nd\n0\n\n\
         HEAD /v1/x HTTP/1.1\nHost: a.test\n\n\
         POST /cut HTTP/1.1\nContent-Length: 2\n\na");
-    let statuses: Vec<_> = output.split("HTTP/1.1 ").skip(1).map(|it| &it[..3]).collect();
+    let statuses: Vec<_> = output
+        .split("HTTP/1.1 ")
+        .skip(1)
+        .map(|response| &response[..3])
+        .collect();
     assert_eq!(statuses, ["201", "100", "402", "200"]);
     assert!(
         output.contains("\r\n\r\nyes") && output.ends_with("\r\n\r\n"),
@@ -50,7 +54,7 @@ fn each_complete_request_gets_the_nearest_answer() {
     assert_eq!(
         requests
             .iter()
-            .map(|it| (it.line.as_str(), it.is_accepted))
+            .map(|request| (request.line.as_str(), request.is_accepted))
             .collect::<Vec<_>>(),
         [
             ("POST a.test/v1/paid?a ab", true),
@@ -87,7 +91,7 @@ fn a_mail_counts_at_its_end_and_is_decoded() {
         .join(" ");
     assert_eq!(codes, "220 250 334 334 235 250 250 250 354 250 503 250 354");
     assert_eq!(
-        mails.iter().map(|it| it.line.as_str()).collect::<Vec<_>>(),
+        mails.iter().map(|mail| mail.line.as_str()).collect::<Vec<_>>(),
         ["MAIL a.test to x@a,y@a Grüße .no=7"]
     );
 }

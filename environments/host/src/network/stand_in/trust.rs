@@ -48,7 +48,8 @@ impl Trust {
 /// Returns the variables for a program that has the files in `folder`. `own` returns the variables that it has already.
 /// Authorities of its own stay, because it needs them for its servers.
 pub fn variables(folder: &str, own: impl Fn(&str) -> Option<String>) -> Vec<(String, String)> {
-    let is_free = |name: &&str| own(name).is_none_or(|it| it.is_empty() || SYSTEM_BUNDLES.contains(&it.as_str()));
+    let is_free =
+        |name: &&str| own(name).is_none_or(|bundle| bundle.is_empty() || SYSTEM_BUNDLES.contains(&bundle.as_str()));
     let names = BUNDLE_VARIABLES.split(' ').filter(is_free);
     let bundles = names.map(|name| (name.to_string(), format!("{folder}/{BUNDLE}")));
     // Of two values of a property, Java takes the later one.

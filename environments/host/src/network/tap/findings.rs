@@ -258,7 +258,7 @@ impl Findings {
         let is_quick = write.ended <= write.sent + MERGE_PERIOD;
         let merges = !self.unmerged.spend() && write.job.is_none() && write.order.is_none() && is_quick;
         let mut earlier = self.merging.iter_mut();
-        if merges && let Some((_, first)) = earlier.find(|it| it.0 == to && is_repeat(&it.1, &write)) {
+        if merges && let Some((_, first)) = earlier.find(|pending| pending.0 == to && is_repeat(&pending.1, &write)) {
             first.sent = first.sent.min(write.sent);
             first.ended = first.ended.max(write.ended);
             first.committed = first.committed.min(write.committed);

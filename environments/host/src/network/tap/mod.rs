@@ -149,7 +149,7 @@ impl TapHandle {
         };
         // The fault may just have caught an answer of the stand-in.
         let caught = &state.reader.listener.findings.caught;
-        let wanted = wanted.filter(|(fault, _)| caught.get(fault).is_none_or(|it| !it.is_accepted));
+        let wanted = wanted.filter(|(fault, _)| caught.get(fault).is_none_or(|catch| !catch.is_accepted));
         state.reader.catch(packet, wanted)
     }
 

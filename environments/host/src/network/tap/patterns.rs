@@ -158,7 +158,7 @@ impl Patterns {
             return BTreeSet::new();
         };
         let all = self.0[pattern].captures_iter(line).map(|found| {
-            let text = |group| found.name(group).filter(|it| !it.is_empty());
+            let text = |group| found.name(group).filter(|capture| !capture.is_empty());
             (
                 pattern,
                 WriteEvent::GROUPS.map(|group| Some(stored(text(group)?.as_str()))),

@@ -74,7 +74,7 @@ fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) ->
         let is_waiting = findings
             .caught
             .get(&fault)
-            .is_none_or(|it| it.open == 0 && !it.is_accepted);
+            .is_none_or(|catch| catch.open == 0 && !catch.is_accepted);
         is_waiting && conversation.catch(fault, &WriteFault::LostAnswer.into(), findings)
     });
     let outcome = if served.is_accepted { Outcome::Ok } else { Outcome::Fail };

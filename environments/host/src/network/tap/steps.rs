@@ -36,7 +36,7 @@ impl Steps {
         } else if !request.read_only {
             self.uncommitted = Some((
                 step.clone(),
-                is_work || self.uncommitted.as_ref().is_some_and(|it| it.1),
+                is_work || self.uncommitted.as_ref().is_some_and(|change| change.1),
             ));
         }
         // Redis only queues the commands of a transaction.

@@ -54,7 +54,7 @@ impl Link {
             .concat();
         let words = addresses.chunks(2).chain(tcp.chunks(2));
         let sum: usize = words
-            .map(|it| usize::from(it[0]) * 256 + usize::from(*it.get(1).unwrap_or(&0)))
+            .map(|word| usize::from(word[0]) * 256 + usize::from(*word.get(1).unwrap_or(&0)))
             .sum();
         let checksum = !(((sum + 6 + tcp.len()) % 0xffff) as u16);
         tcp[16..18].copy_from_slice(&checksum.to_be_bytes());
@@ -134,7 +134,7 @@ fn a_write_has_its_groups_and_the_widest_times() {
             panic!("expected one write")
         };
         assert_eq!(
-            (write.key.as_deref(), write.token.map(|it| it.0)),
+            (write.key.as_deref(), write.token.map(|token| token.0)),
             (Some("shard"), Some(7))
         );
         assert_eq!((write.pattern, write.sent.0, write.ended.0), (1, 2, 4));
@@ -310,7 +310,7 @@ fn kinds_and_encrypted_connections_are_reported_once() {
     let notes = link
         .findings()
         .into_iter()
-        .filter(|it| !matches!(it, Finding::Step(..)));
+        .filter(|finding| !matches!(finding, Finding::Step(..)));
     assert_eq!(notes.count(), MAX_NOTES);
     for _ in 0..2 {
         link.connect();
@@ -447,7 +447,7 @@ fn a_step_has_no_values_and_a_commit_has_the_name_of_its_last_change() {
     }
     link.send(OUT, ACK, &["MULTI", "DEL lease", "EXEC"].map(command).concat());
     link.send(IN, ACK, "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
-    let steps = link.findings().into_iter().filter_map(|it| match it {
+    let steps = link.findings().into_iter().filter_map(|finding| match finding {
         Finding::Step(_, step) => Some(step.step),
         _ => None,
     });

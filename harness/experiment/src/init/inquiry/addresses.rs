@@ -15,7 +15,10 @@ pub(super) fn signal(view: View) -> Option<Signal> {
     for (_, host, entry) in view.entries() {
         if let Some(Observation::Field { url, place, .. }) = entry
             && url == ADDRESSES
-            && let Some(address) = place.equals.as_ref().and_then(|it| it.to_string().parse().ok())
+            && let Some(address) = place
+                .equals
+                .as_ref()
+                .and_then(|expected| expected.to_string().parse().ok())
         {
             holders.entry(address).or_default().insert(*host);
         }
@@ -29,7 +32,8 @@ pub(super) fn signal(view: View) -> Option<Signal> {
         signal
     };
     // An address that all hosts have at once belongs to a balancer or to anycast.
-    let is_shared = |it: &Signal| it.reigns(view).iter().filter(|reign| reign.is_open()).count() == view.hosts.len();
+    let is_shared =
+        |signal: &Signal| signal.reigns(view).iter().filter(|reign| reign.is_open()).count() == view.hosts.len();
     let moved = holders.iter().filter(|(_, hosts)| hosts.len() > 1);
     let movable = holders.iter().filter(|_| owners.len() == 1);
     moved

@@ -22,16 +22,18 @@ impl Lock {
             step * ttl.0.div_ceil(step.0)
         };
         Lock {
-            keys: grants.iter().map(|it| it.key.clone()).collect(),
-            ttl: grants.iter().filter_map(|it| it.ttl).max().map(rounded),
-            expires: !grants.iter().any(|it| it.is_permanent),
+            keys: grants.iter().map(|grant| grant.key.clone()).collect(),
+            ttl: grants.iter().filter_map(|grant| grant.ttl).max().map(rounded),
+            expires: !grants.iter().any(|grant| grant.is_permanent),
         }
     }
 
     /// Returns `true` if the server has given one of the locks to another host during the fault.
     pub(super) fn has_moved(&self, view: View, episode: &Episode) -> bool {
-        let mut own = view.grants().filter(|it| self.keys.contains(&it.key));
-        own.any(|it| it.holder != Some(episode.leader) && (episode.start..episode.healed).contains(&it.start.1))
+        let mut own = view.grants().filter(|grant| self.keys.contains(&grant.key));
+        own.any(|grant| {
+            grant.holder != Some(episode.leader) && (episode.start..episode.healed).contains(&grant.start.1)
+        })
     }
 }
 
@@ -58,7 +60,7 @@ pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
     if signal.has_keys() {
         let named = |reign: &Reign| {
             let mut grants = view.grants();
-            grants.find(|it| it.explains((reign.start, reign.host)) && contains_word(&it.key, &reign.key))
+            grants.find(|grant| grant.explains((reign.start, reign.host)) && contains_word(&grant.key, &reign.key))
         };
         let grants: Vec<_> = timeline.reigns.iter().filter_map(named).collect();
         let keys: BTreeSet<_> = timeline.reigns.iter().map(|reign| &reign.key).collect();
@@ -76,8 +78,8 @@ pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
             .map(|own| (own[0].start, own[0].host))
             .collect::<Vec<_>>(),
     };
-    let keys: BTreeSet<_> = view.grants().map(|it| &it.key).collect();
-    let of_key = |key: &String| view.grants().filter(|it| it.key == *key).collect::<Vec<_>>();
+    let keys: BTreeSet<_> = view.grants().map(|grant| &grant.key).collect();
+    let of_key = |key: &String| view.grants().filter(|grant| grant.key == *key).collect::<Vec<_>>();
     let locks = keys.into_iter().take(MAX_KEYS).map(of_key);
     let fitting = locks.filter(|grants| correspond(&starts, grants, view.now()));
     fitting.map(|grants| Lock::of(&grants)).min_by_key(|lock| !lock.expires)

@@ -60,10 +60,13 @@ impl Majorities {
 impl Grants {
     /// Several servers can report the same change.
     pub fn apply(&mut self, server: Name, lock: LockEvent, now: Nanos) {
-        let open = self.0.iter_mut().rfind(|it| it.key == lock.key && it.end == Nanos::MAX);
+        let open = self
+            .0
+            .iter_mut()
+            .rfind(|grant| grant.key == lock.key && grant.end == Nanos::MAX);
         // A server that restarts shows no end of its locks.
         let is_same =
-            |it: &Grant| it.holder == lock.holder && (it.server != server || lock.change == LockChange::Found);
+            |grant: &Grant| grant.holder == lock.holder && (grant.server != server || lock.change == LockChange::Found);
         match open {
             Some(open) if lock.change.is_end() => {
                 if lock
@@ -81,7 +84,7 @@ impl Grants {
             open => {
                 open.into_iter().for_each(|open| open.end = now);
                 // A witness that starts late finds a lock of any age.
-                let is_first = lock.change == LockChange::Found && self.0.iter().all(|it| it.key != lock.key);
+                let is_first = lock.change == LockChange::Found && self.0.iter().all(|grant| grant.key != lock.key);
                 self.0.push(Grant {
                     start: (if is_first { Nanos::ZERO } else { now - lock.age }, now),
                     key: lock.key,
@@ -99,12 +102,12 @@ impl Grants {
     pub fn of<'a>(&'a self, hosts: &'a [Name]) -> impl Iterator<Item = &'a Grant> + Clone {
         self.0
             .iter()
-            .filter(|it| it.holder.is_none_or(|holder| hosts.contains(&holder)))
+            .filter(|grant| grant.holder.is_none_or(|holder| hosts.contains(&holder)))
     }
 
     /// Returns the keys that `hosts` held at `time`, and had held for a while.
     pub fn lasting_keys<'a>(&'a self, hosts: &'a [Name], time: Nanos) -> BTreeSet<&'a str> {
-        let lasts = |it: &&Grant| it.is_held_at(time) && time > it.start.1 + LASTING;
-        self.of(hosts).filter(lasts).map(|it| it.key.as_str()).collect()
+        let lasts = |grant: &&Grant| grant.is_held_at(time) && time > grant.start.1 + LASTING;
+        self.of(hosts).filter(lasts).map(|grant| grant.key.as_str()).collect()
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn of_known_server(view: View, probes: &[Probe]) -> Option<Vec<Signal
     let answers = |probe: &Probe| {
         view.hosts
             .iter()
-            .any(|it| view.recording.fact(*it, probe, Fact::Address).is_some())
+            .any(|host| view.recording.fact(*host, probe, Fact::Address).is_some())
     };
     let will_log = probes
         .iter()
@@ -51,7 +51,13 @@ pub(super) fn guesses(view: View) -> Vec<Signal> {
             |known: &Signal| known.observe.elected.is_none() || known.observe.elected != signal.observe.elected;
         if found.iter().all(is_new) {
             // Other replicas log the same words, and only a detail such as a key has been unique so far.
-            if signal.rank == Rank::Stated && signal.observe.elected.as_ref().is_some_and(|it| !stated.contains(it)) {
+            if signal.rank == Rank::Stated
+                && signal
+                    .observe
+                    .elected
+                    .as_ref()
+                    .is_some_and(|pattern| !stated.contains(pattern))
+            {
                 signal.rank = Rank::Related;
             }
             found.push(signal);
@@ -66,10 +72,11 @@ pub(super) fn guesses(view: View) -> Vec<Signal> {
 /// Adds the signals that follow the grants, with the step-downs of `episodes`, and puts the confirmed ones first.
 pub(super) fn add_correlated(signals: &mut Vec<Signal>, view: View, statements: &Statements, episodes: &[Episode]) {
     for signal in correlation::signals(view, statements, |plain| turns::with_release(plain, view, statements)) {
-        let starts = |it: &Signal| {
-            it.reigns(view)
+        let starts = |signal: &Signal| {
+            signal
+                .reigns(view)
                 .into_iter()
-                .map(|it| (it.start, it.host, it.key))
+                .map(|reign| (reign.start, reign.host, reign.key))
                 .collect::<Vec<_>>()
         };
         let signal = episodes
@@ -115,14 +122,14 @@ fn with_true_step_downs(timeline: &Timeline) -> Signal {
     let mut kept: Vec<_> = observe
         .deposed
         .iter()
-        .flat_map(|it| it.split('|'))
+        .flat_map(|alternative| alternative.split('|'))
         .filter(is_kept)
         .collect();
     let is_in_reign = |(time, host): (Nanos, Name)| {
         timeline
             .reigns
             .iter()
-            .any(|it| it.host == host && (it.start..it.end).contains(&time))
+            .any(|reign| reign.host == host && (reign.start..reign.end).contains(&time))
     };
     let mut of_leaders = timeline
         .view
@@ -217,7 +224,7 @@ fn with_step_down_of_leader(signal: &Signal, view: View, episode: &Episode) -> S
         .reigns
         .iter()
         .rev()
-        .find(|it| it.host == episode.leader && it.start <= episode.start);
+        .find(|reign| reign.host == episode.leader && reign.start <= episode.start);
     let (Some(elected), Some(reign), true) = (&signal.observe.elected, reign, has_lost) else {
         return signal.clone();
     };
@@ -261,7 +268,7 @@ pub(super) fn add_work(signal: &mut Signal, lines: &[String], view: View, episod
         let is_frequent = lines.len() > timeline.reigns.len();
         let is_own = lines.iter().all(|line| own.contains(line));
         // What a leader logs only in a fault is its reaction to that fault.
-        let is_fault_free = |time: &Nanos| episodes.iter().all(|it| *time < it.start);
+        let is_fault_free = |time: &Nanos| episodes.iter().all(|episode| *time < episode.start);
         let is_usual =
             !words::is_about_election(pattern) || lines.iter().filter(|(time, _)| is_fault_free(time)).count() > 1;
         is_usual && hosts.len() > 1 && is_frequent && !is_own && timeline.is_work(&all, episodes)
@@ -275,7 +282,7 @@ fn with_curator_policy(signal: &Signal, view: View) -> Result<Signal, String> {
         .observe
         .deposed
         .as_ref()
-        .is_some_and(|it| it.contains(CURATOR_STEP_DOWN))
+        .is_some_and(|pattern| pattern.contains(CURATOR_STEP_DOWN))
     {
         return Ok(signal.clone());
     }
@@ -288,8 +295,8 @@ fn with_curator_policy(signal: &Signal, view: View) -> Result<Signal, String> {
         let reign = timeline
             .reigns
             .iter()
-            .find(|it| it.host == host && (it.start..it.end).contains(&since));
-        let is_inside = |time| reign.is_some_and(|it| (since + TOLERANCE..it.end).contains(time));
+            .find(|reign| reign.host == host && (reign.start..reign.end).contains(&since));
+        let is_inside = |time| reign.is_some_and(|reign| (since + TOLERANCE..reign.end).contains(time));
         work.iter().any(|(time, other)| *other == host && is_inside(time))
     };
     Ok(match suspensions.iter().any(works_on) {

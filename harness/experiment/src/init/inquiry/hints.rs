@@ -38,7 +38,9 @@ pub(super) fn pattern(hint: &str, captures: bool) -> String {
     let hint = hint.trim();
     let mut pattern = "(?i)".to_string();
     let mut end = 0;
-    let key = PLACEHOLDER.find_iter(hint).min_by_key(|it| it.as_str() != "N");
+    let key = PLACEHOLDER
+        .find_iter(hint)
+        .min_by_key(|placeholder| placeholder.as_str() != "N");
     for value in PLACEHOLDER.find_iter(hint) {
         let form = if value.as_str() == "N" { r"[\w.:@-]+" } else { r"\d+" };
         pattern += &escape(&hint[end..value.start()]);
@@ -84,7 +86,7 @@ impl Told {
         let lines = lines
             .into_iter()
             .filter_map(|(key, pattern)| Some((key, pattern.as_ref()?)));
-        for (key, pattern) in lines.chain(self.draft.write_patterns().iter().map(|it| ("writes", it))) {
+        for (key, pattern) in lines.chain(self.draft.write_patterns().iter().map(|pattern| ("writes", pattern))) {
             compile(key, pattern)?;
         }
         for (flag, hint) in self.flags() {
@@ -115,28 +117,39 @@ impl Told {
     }
 
     pub(super) fn deposed(&self, has_keys: bool, view: View) -> Option<String> {
-        let hinted = self.hints.deposed.as_ref().map(|it| line_pattern(it, has_keys, view));
+        let hinted = self
+            .hints
+            .deposed
+            .as_ref()
+            .map(|hint| line_pattern(hint, has_keys, view));
         hinted.or(self.draft.deposed.clone())
     }
 
     /// Returns the signal of the election that the user has named, once a replica has shown it.
     pub(super) fn election(&self, view: View) -> Option<Signal> {
         let signal = |has_keys| {
-            let hinted = self.hints.elected.as_ref().map(|it| line_pattern(it, has_keys, view));
+            let hinted = self
+                .hints
+                .elected
+                .as_ref()
+                .map(|hint| line_pattern(hint, has_keys, view));
             let elected = hinted.or(self.draft.elected.clone())?;
             Some(Signal::of_lines(elected, self.deposed(has_keys, view), Rank::Stated))
         };
         // The value is a key only if the server has several locks. Otherwise, it can be the term of a second leader.
         let end = view.fault_free_until().min(view.now());
         let has_locks = view.recording.grants.lasting_keys(view.hosts, end).len() > 1;
-        let has_keys = |it: &Signal| {
-            let reigns = it.reigns(view);
-            has_locks && reigns.iter().any(|it| it.start < end && it.key != reigns[0].key)
+        let has_keys = |signal: &Signal| {
+            let reigns = signal.reigns(view);
+            has_locks
+                && reigns
+                    .iter()
+                    .any(|reign| reign.start < end && reign.key != reigns[0].key)
         };
         signal(true)
             .filter(has_keys)
             .or_else(|| signal(false))
-            .filter(|it| !it.reigns(view).is_empty())
+            .filter(|signal| !signal.reigns(view).is_empty())
     }
 
     /// Returns the flag of each hint that matches nothing, and lines that say so and show the nearest texts.
@@ -147,24 +160,29 @@ impl Told {
                 .recording
                 .requests
                 .iter()
-                .filter(|it| is_work && view.hosts.contains(&it.1));
+                .filter(|request| is_work && view.hosts.contains(&request.1));
             let texts: Vec<_> = view
                 .lines()
-                .map(|it| it.2)
-                .chain(requests.map(|it| it.2.line.as_str()))
+                .map(|line| line.2)
+                .chain(requests.map(|request| request.2.line.as_str()))
                 .collect();
-            if Regex::new(&pattern(hint, false)).is_ok_and(|own| texts.iter().any(|it| own.is_match(it))) {
+            if Regex::new(&pattern(hint, false)).is_ok_and(|own| texts.iter().any(|text| own.is_match(text))) {
                 return None;
             }
             let mut shapes: Vec<_> = texts
                 .into_iter()
-                .map(|it| (line_shape(it), it))
+                .map(|text| (line_shape(text), text))
                 .collect::<BTreeMap<_, _>>()
                 .into_iter()
                 .collect();
             let wanted = line_shape(hint);
             shapes.sort_by_cached_key(|(shape, _)| {
-                let distance = |word| shape.split(' ').map(|it| strsim::osa_distance(word, it)).min();
+                let distance = |word| {
+                    shape
+                        .split(' ')
+                        .map(|shape_word| strsim::osa_distance(word, shape_word))
+                        .min()
+                };
                 (wanted.split(' ').filter_map(distance).sum::<usize>(), shape.len())
             });
             let what = if is_work { "line and no request" } else { "line" };

@@ -113,7 +113,7 @@ impl Inquiry {
         let mut steps = Vec::new();
         let mut started = recording
             .hosts()
-            .filter(|host| self.members.iter().any(|it| it.host == *host))
+            .filter(|host| self.members.iter().any(|member| member.host == *host))
             .peekable();
         if self.ready.is_none() && (started.peek().is_none() || !started.all(|host| recording.is_ready(host))) {
             return steps;

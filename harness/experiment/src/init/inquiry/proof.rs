@@ -36,12 +36,15 @@ impl<'a> Timeline<'a> {
     fn held_at(&self, host: Name, time: Nanos) -> impl Iterator<Item = &Reign> {
         self.reigns
             .iter()
-            .filter(move |it| it.host == host && it.start <= time && time <= it.end)
+            .filter(move |reign| reign.host == host && reign.start <= time && time <= reign.end)
     }
 
     /// Returns the first reign that another host began because of the fault.
     pub fn successor(&self, episode: &Episode) -> Option<&Reign> {
-        let is_freed = |key: &str| self.held_at(episode.leader, episode.start).any(|it| it.key == key);
+        let is_freed = |key: &str| {
+            self.held_at(episode.leader, episode.start)
+                .any(|reign| reign.key == key)
+        };
         self.reigns.iter().find(|reign| {
             (episode.start..episode.healed).contains(&reign.start)
                 && reign.host != episode.leader
@@ -71,10 +74,10 @@ impl<'a> Timeline<'a> {
     pub fn crowd(&self, tolerance: Nanos, counts: impl Fn(&Reign, Nanos) -> bool) -> Option<Vec<Name>> {
         self.reigns.iter().enumerate().find_map(|(n, new)| {
             let time = new.start + tolerance;
-            let lasts = |it: &Reign| it.end > time && time <= self.view.now();
+            let lasts = |reign: &Reign| reign.end > time && time <= self.view.now();
             let rivals = self.reigns[..=n]
                 .iter()
-                .filter(|it| it.key == new.key && lasts(it) && counts(it, time));
+                .filter(|reign| reign.key == new.key && lasts(reign) && counts(reign, time));
             let hosts: Vec<_> = rivals.map(|reign| reign.host).collect();
             (hosts.len() > self.signal.holders).then_some(hosts)
         })
@@ -91,19 +94,24 @@ impl<'a> Timeline<'a> {
         let lines = self
             .view
             .lines()
-            .filter(|(.., line)| regex.as_ref().is_some_and(|it| it.is_match(line)));
+            .filter(|(.., line)| regex.as_ref().is_some_and(|regex| regex.is_match(line)));
         lines.map(|(time, host, _)| (time, host)).collect()
     }
 
     /// Returns `true` if the host of a line led when it logged the line.
     pub fn is_of_leader(&self, &(time, host): &(Nanos, Name)) -> bool {
-        let covers = |it: &Reign| it.start <= time + TOLERANCE && (it.is_open() || time < it.end + TOLERANCE);
+        let covers =
+            |reign: &Reign| reign.start <= time + TOLERANCE && (reign.is_open() || time < reign.end + TOLERANCE);
         self.reigns.iter().any(|reign| reign.host == host && covers(reign))
     }
 
     /// Like [`Timeline::is_of_leader`]. If the words state the election, an old leader counts too: its work is a bug.
     pub fn explains(&self, line: &(Nanos, Name)) -> bool {
-        let has_led = || self.reigns.iter().any(|it| it.host == line.1 && it.start <= line.0);
+        let has_led = || {
+            self.reigns
+                .iter()
+                .any(|reign| reign.host == line.1 && reign.start <= line.0)
+        };
         self.is_of_leader(line) || (self.signal.rank >= Rank::Stated && has_led())
     }
 
@@ -118,7 +126,8 @@ impl<'a> Timeline<'a> {
             .collect();
         lines.iter().all(|&(time, host)| {
             let has_ended = |since| ends.iter().any(|end| end.1 == host && (since..time).contains(&end.0));
-            let is_old_leader = |it: &Episode| it.leader == host && it.start <= time && !has_ended(it.start);
+            let is_old_leader =
+                |episode: &Episode| episode.leader == host && episode.start <= time && !has_ended(episode.start);
             self.is_of_leader(&(time, host)) || episodes.iter().any(is_old_leader)
         })
     }
@@ -135,10 +144,10 @@ impl<'a> Timeline<'a> {
     /// Returns the hosts that showed the signal at once in a period, although none of them had a fault in `episodes`.
     pub fn fault_free_crowd(&self, period: Range<Nanos>, episodes: &[Episode]) -> Option<String> {
         let is_disturbed = |host: Name, time: Nanos| {
-            let is_hit = |it: &Episode| it.leader == host || it.target != it.leader;
+            let is_hit = |episode: &Episode| episode.leader == host || episode.target != episode.leader;
             episodes
                 .iter()
-                .any(|it| is_hit(it) && (it.start..it.end + TOLERANCE).contains(&time))
+                .any(|episode| is_hit(episode) && (episode.start..episode.end + TOLERANCE).contains(&time))
         };
         let hosts = self.crowd(TOLERANCE, |reign, time| {
             period.contains(&time) && !is_disturbed(reign.host, time)
@@ -159,7 +168,8 @@ impl<'a> Timeline<'a> {
         let successor = self.successor(episode);
         let fault = format!("the fault {} of {}", kind.name(), episode.target);
         let must_move = matches!(kind, FaultKind::Kill | FaultKind::Terminate) && episode.target == *leader;
-        let is_left_open = successor.is_some_and(|it| it.end > episode.end) && self.step_down(episode) > episode.end;
+        let is_left_open =
+            successor.is_some_and(|reign| reign.end > episode.end) && self.step_down(episode) > episode.end;
         match () {
             () if !self.signal.is_released && self.held_at(*leader, episode.start).next().is_none() => {
                 Some(format!("{leader} did not show it before {fault}"))

@@ -28,9 +28,9 @@ pub(super) fn sort_by_grants(signals: &mut [Signal], view: View) {
     for signal in signals.iter_mut() {
         signal.lock = lock_of(signal, view);
     }
-    let released = signals.iter().filter(|it| it.is_released);
+    let released = signals.iter().filter(|signal| signal.is_released);
     let passed: BTreeSet<_> = released
-        .flat_map(|it| &it.lock)
+        .flat_map(|signal| &signal.lock)
         .flat_map(|lock| lock.keys.clone())
         .collect();
     signals.sort_by_key(|signal| {
@@ -63,14 +63,14 @@ pub(super) fn sort_jobs<T>(statements: &mut [T], message_of: impl Fn(&T) -> Stri
 /// Returns `true` if a later line names the same jobs. `own` then creates or begins a job, or counts its attempts. A
 /// correct program repeats these after a crash. A line that says "finished" ends a job instead of replacing its start.
 fn is_attempt(own: &Activity, all: &[Activity]) -> bool {
-    let is_result = |it: &&Activity| {
-        let pattern = it.track.regex.as_str();
+    let is_result = |activity: &&Activity| {
+        let pattern = activity.track.regex.as_str();
         let is_other = words::names_end(pattern) || words::is_about_election(pattern);
-        it.id != own.id
-            && it.track.is_line
-            && !it.track.is_variant
-            && it.behaviour == own.behaviour
-            && it.is_convincing()
+        activity.id != own.id
+            && activity.track.is_line
+            && !activity.track.is_variant
+            && activity.behaviour == own.behaviour
+            && activity.is_convincing()
             && !is_other
     };
     let is_weak = own.track.is_line || own.track.example().starts_with("INCR ");
@@ -78,11 +78,14 @@ fn is_attempt(own: &Activity, all: &[Activity]) -> bool {
         return false;
     };
     let follows = |&(later, value): &(&Sample, &str)| {
-        let start = jobs.seen.iter().find(|it| it.1 == value);
+        let start = jobs.seen.iter().find(|sighting| sighting.1 == value);
         start.is_some_and(|(start, _)| !own.track.is_line || start.time < later.time)
     };
-    let mut results = all.iter().filter(is_result).filter_map(|it| it.values.first());
-    results.any(|it| it.seen.iter().take(COMPARED).all(follows))
+    let mut results = all
+        .iter()
+        .filter(is_result)
+        .filter_map(|activity| activity.values.first());
+    results.any(|values| values.seen.iter().take(COMPARED).all(follows))
 }
 
 /// Returns all activities, the best one first.
@@ -90,8 +93,13 @@ fn is_attempt(own: &Activity, all: &[Activity]) -> bool {
 /// The program can have a bug. What has occurred twice therefore comes first, and what cannot occur twice comes late.
 pub(super) fn activities(service_recording: ServiceRecording<'_>) -> Vec<Activity<'_>> {
     // The name of a lock is a path, or it begins with that of its table.
-    let names = service_recording.view.grants().map(|it| family(&it.key));
-    let names = names.map(|name| name.split('/').next().filter(|it| !it.is_empty()).unwrap_or(name));
+    let names = service_recording.view.grants().map(|grant| family(&grant.key));
+    let names = names.map(|name| {
+        name.split('/')
+            .next()
+            .filter(|segment| !segment.is_empty())
+            .unwrap_or(name)
+    });
     let locks: BTreeSet<_> = names.filter(|name| name.len() > 2).collect();
     let mut all: Vec<_> = (0..service_recording.tracks.all.len())
         .filter_map(|id| Activity::new(id, service_recording, &locks))
@@ -99,29 +107,33 @@ pub(super) fn activities(service_recording: ServiceRecording<'_>) -> Vec<Activit
     // Only the holder sends the variant of a statement that renews its lock.
     let locking: Vec<_> = all
         .iter()
-        .filter(|it| it.is_locking && !it.track.is_variant)
-        .map(|it| it.track)
+        .filter(|activity| activity.is_locking && !activity.track.is_variant)
+        .map(|activity| activity.track)
         .collect();
-    for variant in all.iter_mut().filter(|it| it.track.is_variant) {
+    for variant in all.iter_mut().filter(|activity| activity.track.is_variant) {
         let example = variant.track.example();
-        variant.is_locking |= locking.iter().any(|it| it.regex.is_match(example));
+        variant.is_locking |= locking.iter().any(|track| track.regex.is_match(example));
     }
     for position in 0..all.len() {
         all[position].is_turn = takes_turns(&all[position], &all, service_recording);
     }
-    let attempts: BTreeSet<_> = all.iter().filter(|it| is_attempt(it, &all)).map(|it| it.id).collect();
-    all.sort_by_cached_key(|it| {
-        let track = it.track;
-        let example = it.track.example();
-        let tier = match it.behaviour {
-            _ if it.is_error => Behaviour::Passing,
-            own if it.is_locking => own.max(Behaviour::Once),
-            _ if it.is_turn => Behaviour::Pool,
+    let attempts: BTreeSet<_> = all
+        .iter()
+        .filter(|activity| is_attempt(activity, &all))
+        .map(|activity| activity.id)
+        .collect();
+    all.sort_by_cached_key(|activity| {
+        let track = activity.track;
+        let example = activity.track.example();
+        let tier = match activity.behaviour {
+            _ if activity.is_error => Behaviour::Passing,
+            own if activity.is_locking => own.max(Behaviour::Once),
+            _ if activity.is_turn => Behaviour::Pool,
             own => own.max(Behaviour::Pool),
         };
         let source = (
             !track.is_line && READS.is_match(example),
-            attempts.contains(&it.id),
+            attempts.contains(&activity.id),
             track.is_line,
             track.is_variant,
         );
@@ -132,12 +144,19 @@ pub(super) fn activities(service_recording: ServiceRecording<'_>) -> Vec<Activit
             track.is_line && words::names_queueing(pattern),
         );
         // A repetition harms what adds, and an overlap what overwrites.
-        let is_robust = track.adds() == it.is_turn;
-        let kind = (it.twice().is_none(), tier, it.is_locking, source, is_robust);
-        let is_single = it.twice().is_some_and(|own| track.slots()[own.slot].is_whole);
+        let is_robust = track.adds() == activity.is_turn;
+        let kind = (activity.twice().is_none(), tier, activity.is_locking, source, is_robust);
+        let is_single = activity.twice().is_some_and(|own| track.slots()[own.slot].is_whole);
         // Without a lasting lock, the replica whose timer is first can look like a leader.
-        let is_doubtful = it.behaviour == Behaviour::Moves && it.locks(service_recording).is_empty();
-        (kind, is_doubtful, it.behaviour, is_single, words, it.samples[0].time)
+        let is_doubtful = activity.behaviour == Behaviour::Moves && activity.locks(service_recording).is_empty();
+        (
+            kind,
+            is_doubtful,
+            activity.behaviour,
+            is_single,
+            words,
+            activity.samples[0].time,
+        )
     });
     all
 }

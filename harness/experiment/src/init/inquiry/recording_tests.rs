@@ -58,7 +58,7 @@ fn result(file: &Path) -> String {
         found
             .verdict
             .iter()
-            .map(|it| format!("verdict {:?}: {}\n", it.validity, it.summary)),
+            .map(|verdict| format!("verdict {:?}: {}\n", verdict.validity, verdict.summary)),
     );
     for choice in &found.question().choices {
         text += &format!("choice {}: {:.50}\n", choice.number, choice.example);
@@ -67,8 +67,8 @@ fn result(file: &Path) -> String {
             choice
                 .values
                 .iter()
-                .filter(|it| it.token)
-                .map(|it| format!("token {}\n", it.name)),
+                .filter(|value| value.token)
+                .map(|value| format!("token {}\n", value.name)),
         );
     }
     text
@@ -86,9 +86,9 @@ fn each_recording_gives_its_plan() {
         let (plan, _) = found.split_once("\nchoice 1").unwrap_or((&found, ""));
         let holds = |text: &&str| {
             text.strip_prefix('!')
-                .map_or(found.contains(*text), |it| !plan.contains(it))
+                .map_or(found.contains(*text), |unwanted| !plan.contains(unwanted))
         };
-        let is_accused = texts.iter().any(|it| it.contains("verdict Invalid"));
+        let is_accused = texts.iter().any(|text| text.contains("verdict Invalid"));
         let mut texts = texts
             .iter()
             .map(String::as_str)

@@ -85,13 +85,18 @@ impl TickSurvey {
     /// Returns the lines of `pattern`, if they follow each tick, at most once on each host and with a key of its own.
     fn runs(&self, pattern: &str) -> Option<Vec<&Line>> {
         let regex = Regex::new(pattern).ok()?;
-        let lines: Vec<_> = self.lines.iter().filter(|it| regex.is_match(&it.text)).collect();
+        let lines: Vec<_> = self.lines.iter().filter(|line| regex.is_match(&line.text)).collect();
         let keys: BTreeSet<_> = lines
             .iter()
-            .filter_map(|it| Some(regex.captures(&it.text)?.name("key")?.as_str()))
+            .filter_map(|line| Some(regex.captures(&line.text)?.name("key")?.as_str()))
             .collect();
-        let is_regular = lines.iter().map(|it| it.tick).collect::<BTreeSet<_>>().len() == TICKS
-            && lines.iter().map(|it| (it.tick, it.host)).collect::<BTreeSet<_>>().len() == lines.len()
+        let is_regular = lines.iter().map(|line| line.tick).collect::<BTreeSet<_>>().len() == TICKS
+            && lines
+                .iter()
+                .map(|line| (line.tick, line.host))
+                .collect::<BTreeSet<_>>()
+                .len()
+                == lines.len()
             && (keys.is_empty() || keys.len() == TICKS);
         is_regular.then_some(lines)
     }
@@ -103,7 +108,7 @@ impl TickSurvey {
         let first = self
             .lines
             .iter()
-            .filter(|it| it.tick == 0 && seen.insert(Phrase::whole(&it.text)));
+            .filter(|line| line.tick == 0 && seen.insert(Phrase::whole(&line.text)));
         first
             .filter_map(|line| {
                 let mut phrases = Phrase::choices(&line.text, |_| Rank::Unrelated).into_iter();
@@ -135,30 +140,29 @@ impl TickSurvey {
         };
         // A line of several replicas can also be that of a scheduler which then fails to get the lock.
         let (mut starts, shared): (Vec<_>, Vec<_>) = starts
-            .extract_if(.., |(_, lines)| lines.iter().all(|it| it.delay < DELAY))
+            .extract_if(.., |(_, lines)| lines.iter().all(|line| line.delay < DELAY))
             .partition(|(_, lines)| named.is_some() || lines.len() == TICKS);
         ranking::sort_jobs(&mut starts, |(_, lines)| says(lines));
         let others = starts.iter().skip(1).chain(&shared).take(MAX_OTHERS);
         let mut finding = Finding {
             is_selected: true,
-            hosts: members.iter().map(|it| it.host).collect(),
+            hosts: members.iter().map(|member| member.host).collect(),
             ..Finding::default()
         };
         let Some((job, runs)) = starts.first() else {
             finding.notes.push(
                 "No line of one replica followed each tick. Check --schedule, --time-zone and the variable TZ.".into(),
             );
-            finding.notes.extend(
-                others
-                    .map(|(it, _)| format!("Several replicas logged '{it}'. If that is the job, name it with --job.")),
-            );
+            finding.notes.extend(others.map(|(pattern, _)| {
+                format!("Several replicas logged '{pattern}'. If that is the job, name it with --job.")
+            }));
             return finding;
         };
         let ends_job = |lines: &[&Line]| {
             let follows = |run: &&Line| {
                 lines
                     .iter()
-                    .any(|it| (it.tick, it.host) == (run.tick, run.host) && it.delay >= run.delay)
+                    .any(|line| (line.tick, line.host) == (run.tick, run.host) && line.delay >= run.delay)
             };
             lines.len() == runs.len()
                 && lines[0].text != runs[0].text
@@ -171,15 +175,16 @@ impl TickSurvey {
             .iter()
             .find(|(_, lines)| has_key_group(job) == self.is_frequent && ends_job(lines));
         signal.observe.finished = end.map(|(pattern, _)| pattern.clone());
-        let others = others.filter(|(it, lines)| lines.len() == TICKS && Some(it) != signal.observe.finished.as_ref());
-        finding
-            .notes
-            .extend(others.map(|(it, _)| format!("'{it}' also followed each tick. --job selects another line.")));
-        if let Some(worker) = members.iter().find(|it| it.host == runs[0].host) {
+        let others =
+            others.filter(|(pattern, lines)| lines.len() == TICKS && Some(pattern) != signal.observe.finished.as_ref());
+        finding.notes.extend(
+            others.map(|(pattern, _)| format!("'{pattern}' also followed each tick. --job selects another line.")),
+        );
+        if let Some(worker) = members.iter().find(|member| member.host == runs[0].host) {
             let replicas = members
                 .iter()
-                .filter(|it| (&it.image, &it.start) == (&worker.image, &worker.start));
-            finding.hosts = replicas.map(|it| it.host).collect();
+                .filter(|member| (&member.image, &member.start) == (&worker.image, &worker.start));
+            finding.hosts = replicas.map(|replica| replica.host).collect();
             finding.service = worker.name.clone();
         }
         let stated = self.lease.or(self.job_lock);
@@ -207,7 +212,7 @@ mod tests {
             delay: Nanos::secs(delay),
         };
         let lines = (0..TICKS)
-            .flat_map(|tick| log.iter().map(move |it| line(tick, it)))
+            .flat_map(|tick| log.iter().map(move |entry| line(tick, entry)))
             .collect();
         let survey = TickSurvey {
             lines,

@@ -48,8 +48,8 @@ impl Member {
     }
 
     fn resembles(&self, other: &Member) -> bool {
-        let start = |it: &Member| {
-            let start = it.start.replace(&self.name, "").replace(&other.name, "");
+        let start = |member: &Member| {
+            let start = member.start.replace(&self.name, "").replace(&other.name, "");
             start.replace(|c: char| c.is_ascii_digit(), "")
         };
         self.image == other.image
@@ -61,13 +61,13 @@ impl Member {
 /// they are in one cluster.
 pub(super) fn services(members: &[Member], recording: &Recording, probes: &[Probe]) -> Vec<Service> {
     let share_cluster = |a: &Member, b: &Member| {
-        let cluster = |it: &Member, probe| recording.fact(it.host, probe, Fact::Cluster);
+        let cluster = |member: &Member, probe| recording.fact(member.host, probe, Fact::Cluster);
         probes
             .iter()
             .any(|probe| cluster(a, probe).is_some() && cluster(a, probe) == cluster(b, probe))
     };
     let is_in_front_of = |a: &Member, b: &Member| {
-        let identity = |it: &Member, probe| recording.fact(it.host, probe, Fact::Identity);
+        let identity = |member: &Member, probe| recording.fact(member.host, probe, Fact::Identity);
         // Few proxies have the variables for a login. The protocol and the name must then do.
         let is_silent_proxy =
             |probe| a.names_proxy() && !b.names_proxy() && recording.fact(a.host, probe, Fact::Address).is_some();
@@ -76,22 +76,25 @@ pub(super) fn services(members: &[Member], recording: &Recording, probes: &[Prob
             (own, other) => own.is_some() && own == other,
         };
         // A proxy can answer for any member, and resembles only other proxies.
-        let kin = |it: &Member| members.iter().filter(|other| other.resembles(it)).count();
+        let kin = |member: &Member| members.iter().filter(|other| other.resembles(member)).count();
         !a.resembles(b) && (a.names_proxy(), kin(b)) > (b.names_proxy(), kin(a)) && probes.iter().any(is_same)
     };
     let is_proxy = |a: &Member| {
-        let forwards = |it: &Member| members.iter().any(|b| is_in_front_of(it, b));
+        let forwards = |member: &Member| members.iter().any(|b| is_in_front_of(member, b));
         members
             .iter()
-            .any(|it| (it.host == a.host || it.resembles(a)) && forwards(it))
+            .any(|member| (member.host == a.host || member.resembles(a)) && forwards(member))
     };
     let mut groups: Vec<Vec<&Member>> = Vec::new();
     for member in members
         .iter()
-        .filter(|it| recording.hosts().any(|host| host == it.host) && !is_proxy(it))
+        .filter(|member| recording.hosts().any(|host| host == member.host) && !is_proxy(member))
     {
-        let is_related =
-            |group: &mut Vec<&Member>| group.iter().any(|it| it.resembles(member) || share_cluster(it, member));
+        let is_related = |group: &mut Vec<&Member>| {
+            group
+                .iter()
+                .any(|other| other.resembles(member) || share_cluster(other, member))
+        };
         let related = groups.extract_if(.., is_related).flatten();
         let group = related.chain([member]).collect();
         groups.push(group);
@@ -100,7 +103,7 @@ pub(super) fn services(members: &[Member], recording: &Recording, probes: &[Prob
         let applies = |probe: &&Probe| {
             group
                 .iter()
-                .any(|it| recording.fact(it.host, probe, Fact::Address).is_some())
+                .any(|member| recording.fact(member.host, probe, Fact::Address).is_some())
         };
         Service {
             kind: probes

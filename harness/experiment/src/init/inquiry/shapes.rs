@@ -36,13 +36,13 @@ struct Statement<'a> {
 impl Statement<'_> {
     /// Returns the pattern if the words state an election.
     fn election(&self) -> Option<&String> {
-        let find = || Phrase::stated(self.example, words::rank_election).map(|it| it.pattern());
+        let find = || Phrase::stated(self.example, words::rank_election).map(|phrase| phrase.pattern());
         self.election.get_or_init(find).as_ref()
     }
 
     /// Returns the pattern if the words state a step-down.
     fn step_down(&self) -> Option<&String> {
-        let find = || Phrase::stated(self.example, words::rank_step_down).map(|it| it.pattern());
+        let find = || Phrase::stated(self.example, words::rank_step_down).map(|phrase| phrase.pattern());
         self.step_down.get_or_init(find).as_ref()
     }
 }
@@ -87,13 +87,16 @@ impl<'a> Statements<'a> {
     /// Returns each best pattern that `of` finds, with its first statement.
     fn stated(&self, of: for<'s> fn(&'s Statement) -> Option<&'s String>) -> Vec<(String, &Statement<'a>)> {
         let mut known = BTreeSet::new();
-        let found = self.all.iter().filter_map(|it| Some((of(it)?.clone(), it)));
+        let found = self
+            .all
+            .iter()
+            .filter_map(|statement| Some((of(statement)?.clone(), statement)));
         found.filter(|(pattern, _)| known.insert(pattern.clone())).collect()
     }
 
     /// Returns the best pattern of each statement whose words state an election.
     pub fn election_patterns(&self) -> Vec<String> {
-        self.stated(|it| it.election())
+        self.stated(|statement| statement.election())
             .into_iter()
             .map(|(pattern, _)| pattern)
             .collect()
@@ -105,7 +108,7 @@ impl<'a> Statements<'a> {
         let is_exact = |phrase: &Phrase| {
             self.all
                 .iter()
-                .all(|it| phrase.matches(it.example) == whole.matches(it.example))
+                .all(|statement| phrase.matches(statement.example) == whole.matches(statement.example))
         };
         let mut choices = Phrase::choices(statement.example, |_| Rank::Unrelated).into_iter();
         choices
@@ -115,35 +118,48 @@ impl<'a> Statements<'a> {
 
     /// Returns the patterns that can stand for the statement of `example`, the best one first.
     pub fn patterns_of(&self, example: &str) -> Vec<String> {
-        let statement = self.all.iter().find(|it| it.example == example);
-        let stated = statement.and_then(|it| it.election().cloned());
-        stated.into_iter().chain(statement.map(|it| self.pattern(it))).collect()
+        let statement = self.all.iter().find(|statement| statement.example == example);
+        let stated = statement.and_then(|statement| statement.election().cloned());
+        stated
+            .into_iter()
+            .chain(statement.map(|statement| self.pattern(statement)))
+            .collect()
     }
 
     /// Returns an example of each statement whose first line follows a grant.
     pub fn after_grants(&self) -> impl Iterator<Item = &'a str> {
-        let follows = |it: &&Statement| self.view.grants().any(|grant| grant.explains(it.lines[0]));
+        let follows = |statement: &&Statement| self.view.grants().any(|grant| grant.explains(statement.lines[0]));
         let found = self
             .all
             .iter()
             .filter(follows)
-            .filter(|it| known::lines(it.example).is_none());
-        found.take(TRIES * 3).map(|it| it.example)
+            .filter(|statement| known::lines(statement.example).is_none());
+        found.take(TRIES * 3).map(|statement| statement.example)
     }
 
     /// Returns the patterns of the statements that `host` was the first to log, from `start` to `end`.
     pub fn patterns_from(&self, (start, host): (Nanos, Name), end: Nanos) -> Vec<String> {
-        let is_inside = |it: &&Statement| it.lines[0].1 == host && (start..=end).contains(&it.lines[0].0);
+        let is_inside =
+            |statement: &&Statement| statement.lines[0].1 == host && (start..=end).contains(&statement.lines[0].0);
         let found = self.all.iter().filter(is_inside).rev().take(TRIES);
         let mut patterns: Vec<_> = found
-            .map(|it| it.step_down().cloned().unwrap_or_else(|| self.pattern(it)))
+            .map(|statement| {
+                statement
+                    .step_down()
+                    .cloned()
+                    .unwrap_or_else(|| self.pattern(statement))
+            })
             .collect();
         patterns.reverse();
         patterns
     }
 
     fn repeated(&self, times: usize) -> Vec<&Statement<'a>> {
-        let mut found: Vec<_> = self.all.iter().filter(|it| it.lines.len() >= times).collect();
+        let mut found: Vec<_> = self
+            .all
+            .iter()
+            .filter(|statement| statement.lines.len() >= times)
+            .collect();
         found.sort_by_key(|statement| Reverse(statement.lines.len()));
         found.truncate(TRIES * 3);
         found
@@ -151,10 +167,10 @@ impl<'a> Statements<'a> {
 
     /// Returns the signals that fit the recording.
     pub fn signals(&self) -> Vec<Signal> {
-        let stated = self.stated(|it| it.election());
+        let stated = self.stated(|statement| statement.election());
         let stated = stated
             .iter()
-            .filter(|(_, it)| known::lines(it.example).is_none())
+            .filter(|(_, statement)| known::lines(statement.example).is_none())
             .take(TRIES * 2);
         let mut found: Vec<_> = stated
             .filter_map(|(pattern, statement)| {
@@ -188,11 +204,11 @@ impl<'a> Statements<'a> {
 
     /// Returns `signal` if it fits, possibly with a line that states a step-down.
     fn with_losses(&self, signal: Signal) -> Option<Signal> {
-        let losses = self.stated(|it| it.step_down()).into_iter().take(TRIES);
+        let losses = self.stated(|statement| statement.step_down()).into_iter().take(TRIES);
         let with_line = losses.map(|(pattern, _)| signal.with_deposed(&pattern));
         std::iter::once(signal.clone())
             .chain(with_line)
-            .find(|it| self.fits(it, TOLERANCE))
+            .find(|signal| self.fits(signal, TOLERANCE))
     }
 
     /// Two leaders without a fault are a bug, unless the program calls them the holders of a semaphore.
@@ -215,7 +231,7 @@ impl<'a> Statements<'a> {
         let others = self
             .repeated(TURNS - 1)
             .into_iter()
-            .filter(|it| it.example != taken.example);
+            .filter(|statement| statement.example != taken.example);
         let signals = others.filter_map(|statement| {
             let pattern = self.pattern(statement);
             let signal = Signal {
@@ -223,7 +239,7 @@ impl<'a> Statements<'a> {
                 ..plain.with_deposed(&pattern)
             };
             let reigns = signal.reigns(self.view);
-            let held = reigns.iter().map(|it| it.end.min(self.view.now()) - it.start);
+            let held = reigns.iter().map(|reign| reign.end.min(self.view.now()) - reign.start);
             let held = held.fold(Nanos::ZERO, |sum, time| sum + time);
             let is_stated = words::rank_step_down(&pattern) >= Rank::Stated;
             // Without words, only a lock that is nearly always held shows that the replicas wait for each other.
@@ -266,8 +282,8 @@ impl<'a> Statements<'a> {
                 }
                 let signal = Signal::of_lines(pattern, None, Rank::Stated);
                 let has_several = |signal: &Signal| {
-                    let open = signal.reigns(self.view).into_iter().filter(|it| it.is_open());
-                    open.map(|it| it.key).collect::<BTreeSet<_>>().len() > 1
+                    let open = signal.reigns(self.view).into_iter().filter(|reign| reign.is_open());
+                    open.map(|reign| reign.key).collect::<BTreeSet<_>>().len() > 1
                 };
                 // The search for a loss reads the recording once for each pattern, and can only end reigns.
                 let signal = Some(signal).filter(has_several)?;
@@ -285,22 +301,22 @@ impl<'a> Statements<'a> {
                 .map(|reign| reign.end)
                 .collect::<Vec<_>>()
         };
-        let losses = self.stated(|it| it.step_down());
+        let losses = self.stated(|statement| statement.step_down());
         let before = ends(signal);
         let has_key = signal
             .observe
             .deposed
             .as_ref()
-            .is_some_and(|it| it.contains("(?P<key>"));
+            .is_some_and(|pattern| pattern.contains("(?P<key>"));
         let held: BTreeSet<_> = signal.reigns(self.view).into_iter().map(|reign| reign.key).collect();
         let keyed = losses
             .iter()
             .filter(|_| !has_key)
-            .flat_map(|(_, it)| shard_patterns(it.example, &|word| held.contains(word)));
+            .flat_map(|(_, statement)| shard_patterns(statement.example, &|word| held.contains(word)));
         let best = |patterns: Vec<String>| {
             let signals = patterns.into_iter().map(|pattern| signal.with_deposed(&pattern));
-            let changes = |it: &Signal| ends(it).iter().zip(&before).filter(|(new, old)| new != old).count();
-            signals.filter(|it| changes(it) > 0).max_by_key(changes)
+            let changes = |signal: &Signal| ends(signal).iter().zip(&before).filter(|(new, old)| new != old).count();
+            signals.filter(|signal| changes(signal) > 0).max_by_key(changes)
         };
         best(keyed.collect()).or_else(|| best(losses.iter().map(|(pattern, _)| pattern.clone()).collect()))
     }
@@ -310,7 +326,7 @@ impl<'a> Statements<'a> {
 /// so its pattern also has the message.
 pub(super) fn shard_patterns(line: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<String> {
     let text = message_field(line).map(|text| Phrase::whole(text).pattern());
-    let matches = |pattern: &str, text: &str| Regex::new(pattern).is_ok_and(|it| it.is_match(text));
+    let matches = |pattern: &str, text: &str| Regex::new(pattern).is_ok_and(|regex| regex.is_match(text));
     let with_message = |pattern: String| {
         let own = text.iter().filter(|own| !own.is_empty());
         let mut variants = own.flat_map(|own| [format!("{own}.*{pattern}"), format!("{pattern}.*{own}")]);
@@ -327,9 +343,11 @@ fn key_patterns(line: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<String> {
     let tokens: Vec<_> = TOKEN.find_iter(&message).collect();
     let is_constant = |from: usize, to: usize| !message[from..to].contains(|c: char| c == '\t' || c.is_ascii_digit());
     let pattern = |(n, token): (usize, &regex::Match)| {
-        let mut before = tokens[n.saturating_sub(CONTEXT * 2)..n].iter().map(|it| it.start());
+        let mut before = tokens[n.saturating_sub(CONTEXT * 2)..n]
+            .iter()
+            .map(|token| token.start());
         let start = before.find(|start| is_constant(*start, token.start()))?;
-        let after = tokens[n + 1..].iter().take(CONTEXT).map(|it| it.end());
+        let after = tokens[n + 1..].iter().take(CONTEXT).map(|token| token.end());
         let end = after.rev().find(|end| is_constant(token.end(), *end));
         let left = &line[start..token.start()];
         let right = &line[token.end()..end.unwrap_or(token.end())];

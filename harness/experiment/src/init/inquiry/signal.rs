@@ -77,11 +77,13 @@ struct Replay(Vec<Reign>);
 
 impl Replay {
     fn open_reigns(&mut self, host: Name) -> impl Iterator<Item = &mut Reign> {
-        self.0.iter_mut().filter(move |it| it.host == host && it.is_open())
+        self.0
+            .iter_mut()
+            .filter(move |reign| reign.host == host && reign.is_open())
     }
 
     fn begin(&mut self, host: Name, key: &str, start: Nanos) {
-        if let Some(reign) = self.open_reigns(host).find(|it| it.key == key) {
+        if let Some(reign) = self.open_reigns(host).find(|reign| reign.key == key) {
             return reign.is_repeated = true;
         }
         self.0.push(Reign {
@@ -102,7 +104,9 @@ impl Replay {
     }
 
     fn end(&mut self, host: Name, key: Option<&str>, time: Nanos) {
-        let ended = self.open_reigns(host).filter(|it| key.is_none_or(|key| it.key == key));
+        let ended = self
+            .open_reigns(host)
+            .filter(|reign| key.is_none_or(|key| reign.key == key));
         ended.for_each(|reign| reign.end = time);
     }
 }
@@ -159,7 +163,12 @@ impl Signal {
 
     /// Returns `true` if each reign has a key.
     pub fn has_keys(&self) -> bool {
-        self.observe.key.is_some() || self.observe.elected.as_ref().is_some_and(|it| it.contains("(?P<key>"))
+        self.observe.key.is_some()
+            || self
+                .observe
+                .elected
+                .as_ref()
+                .is_some_and(|pattern| pattern.contains("(?P<key>"))
     }
 
     /// Returns `true` if its own words say that the signal shows a leader.

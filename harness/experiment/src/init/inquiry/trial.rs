@@ -224,7 +224,7 @@ impl Trial {
         let is_server = self.service.kind != Kind::Application;
         let is_empty = self.is_hopeless(view, setting);
         let is_over = is_empty || waited > setting.patience * if is_server || quiet < LATE { 4 } else { 2 };
-        let is_crowded = |it: &Signal| Timeline::new(it, view).is_crowded();
+        let is_crowded = |signal: &Signal| Timeline::new(signal, view).is_crowded();
         let is_over = is_over || (self.is_told && waited > LATE && self.signals.iter().any(is_crowded));
         if self.are_all_writable(view) && quiet > LATE {
             self.signals.truncate(1);
@@ -236,21 +236,25 @@ impl Trial {
             _ if view.grants().next().is_some() && waited < QUIET_FOR_TURNS => false,
             _ if self.is_told => true,
             _ if lacks_release(signal, view) && waited < setting.patience => false,
-            _ if unrenewed_grants(signal, view).is_some_and(|it| it <= TURNS) && waited < setting.patience * 2 => false,
+            _ if unrenewed_grants(signal, view).is_some_and(|count| count <= TURNS)
+                && waited < setting.patience * 2 =>
+            {
+                false
+            }
             Rank::Known | Rank::Stated if !signal.has_keys() && signal.holders == 1 => true,
             _ if waited > setting.patience => true,
             _ if signal.rank >= Rank::Stated || signal.lock.is_some() || signal.is_released => quiet > QUIET_FOR_TURNS,
             _ => quiet > QUIET_FOR_ANY,
         };
         let best = self.signals.first();
-        if best.is_some_and(|it| is_convincing(it) && self.is_settled(it, view, setting.patience)) {
+        if best.is_some_and(|signal| is_convincing(signal) && self.is_settled(signal, view, setting.patience)) {
             self.plan_tasks(view);
             return Some(Stage::Settling);
         }
         let unrestarted = view
             .hosts
             .iter()
-            .find(|host| self.episodes.iter().all(|it| it.target != **host));
+            .find(|host| self.episodes.iter().all(|episode| episode.target != **host));
         if let Some(host) = unrestarted.filter(|_| setting.is_attached && best.is_none() && quiet > QUIET_FOR_TURNS) {
             self.tasks = [Task::Restart(*host)].into();
             return Some(Stage::Settling);
@@ -271,7 +275,11 @@ impl Trial {
         }
         // A server logs too many different lines to compare them without need.
         self.signals = of_known_server(view, &setting.probes).unwrap_or_else(|| guesses(view));
-        for signal in self.signals.iter_mut().filter(|it| it.observe.elected.is_some()) {
+        for signal in self
+            .signals
+            .iter_mut()
+            .filter(|signal| signal.observe.elected.is_some())
+        {
             if let Some(deposed) = setting.told.deposed(signal.has_keys(), view) {
                 *signal = signal.with_deposed(&deposed);
             }
@@ -310,7 +318,9 @@ impl Trial {
 
     fn are_all_writable(&self, view: View) -> bool {
         let database = self.signals.first().filter(|signal| signal.client.is_some());
-        database.is_some_and(|it| it.reigns(view).iter().filter(|reign| reign.is_open()).count() == view.hosts.len())
+        database.is_some_and(|signal| {
+            signal.reigns(view).iter().filter(|reign| reign.is_open()).count() == view.hosts.len()
+        })
     }
 
     fn drop_all(&mut self, why: &str) {
@@ -404,7 +414,7 @@ impl Trial {
                 let slowest = Timeline::new(best, view)
                     .failovers(&self.tests)
                     .into_iter()
-                    .filter(|it| it.fault != Terminate);
+                    .filter(|failover| failover.fault != Terminate);
                 let lease = best.lock.as_ref();
                 let ttl = lease.and_then(|lock| lock.ttl).filter(|ttl| *ttl <= MAX_LEASE);
                 let limit = match (kind, slowest.map(|failover| failover.time).max()) {
@@ -416,7 +426,7 @@ impl Trial {
                     _ => setting.patience,
                 };
                 // The first lines of the successor can be the signals that rank lower.
-                has_moved(best, TOLERANCE) || others.iter().any(|it| has_moved(it, LATE)) || waited > limit
+                has_moved(best, TOLERANCE) || others.iter().any(|other| has_moved(other, LATE)) || waited > limit
             }
             _ => is_down || waited > LATE,
         };
@@ -460,7 +470,7 @@ impl Trial {
     /// Returns `signal` with what `episode` adds to it.
     fn learned(&self, signal: &Signal, episode: &Episode, view: View) -> Signal {
         // A leader can step down in a partition, although the server keeps its session until the outage.
-        let is_continued = |it: &&Episode| it.kind == Partition && it.leader == episode.leader;
+        let is_continued = |other: &&Episode| other.kind == Partition && other.leader == episode.leader;
         let partition = self
             .tests
             .last()
@@ -497,7 +507,11 @@ impl Trial {
         let best = best.as_ref().map(|best| Timeline::new(best, view));
         let moved = best.as_ref().is_some_and(|best| best.successor(&episode).is_some());
         let is_crowded = best.is_some_and(|best| best.is_crowded());
-        let learned: Vec<_> = self.signals.iter().map(|it| self.learned(it, &episode, view)).collect();
+        let learned: Vec<_> = self
+            .signals
+            .iter()
+            .map(|signal| self.learned(signal, &episode, view))
+            .collect();
         episode.end = view.now();
         self.episodes.last_mut()?.end = episode.end;
         if matches!(task, Task::Restart(_)) {
@@ -550,12 +564,15 @@ impl Trial {
         let is_shared = view.recording.grants.lasting_keys(view.hosts, episode.start).len() < view.hosts.len();
         let is_end = matches!(episode.kind, Kill | Terminate) && episode.target == episode.leader;
         // The lock of a migration has ended long ago.
-        let was_held = |key: &String| view.grants().any(|it| it.key == *key && it.is_held_at(episode.start));
+        let was_held = |key: &String| {
+            view.grants()
+                .any(|grant| grant.key == *key && grant.is_held_at(episode.start))
+        };
         let lock = best
             .lock
             .as_ref()
-            .filter(|it| best.is_released || it.keys.iter().any(was_held));
-        let Some(lock) = lock.filter(|it| is_shared && is_end && !it.has_moved(view, episode)) else {
+            .filter(|lock| best.is_released || lock.keys.iter().any(was_held));
+        let Some(lock) = lock.filter(|lock| is_shared && is_end && !lock.has_moved(view, episode)) else {
             return false;
         };
         let (fault, arguments) = match episode.kind {

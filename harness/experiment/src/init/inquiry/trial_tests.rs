@@ -112,7 +112,7 @@ impl Model {
 
     fn pass_on(&mut self, lease: usize) {
         let is_free = |host: &usize| self.fault.is_none_or(|fault| fault.1 != *host);
-        let load = |host: &usize| self.holders.iter().filter(|it| it.0 == *host).count();
+        let load = |host: &usize| self.holders.iter().filter(|holder| holder.0 == *host).count();
         let others = (1..3).map(|step| (self.holders[lease].0 + step) % 3);
         let host = others.filter(is_free).min_by_key(load).unwrap();
         self.holders[lease] = (host, self.tick);

@@ -15,7 +15,7 @@ use splitbrain_core::Nanos;
 const MIN_SPAN: Nanos = Nanos::millis(1900);
 
 fn fault_free_grants<'a>(lock: &Lock, view: View<'a>) -> Vec<&'a Grant> {
-    let is_fault_free = |it: &&Grant| lock.keys.contains(&it.key) && it.start.1 < view.fault_free_until();
+    let is_fault_free = |grant: &&Grant| lock.keys.contains(&grant.key) && grant.start.1 < view.fault_free_until();
     view.grants().filter(is_fault_free).collect()
 }
 
@@ -34,7 +34,7 @@ pub(super) fn unrenewed_grants(signal: &Signal, view: View) -> Option<usize> {
     let lock = signal.lock.as_ref().filter(|_| is_plain)?;
     let grants = fault_free_grants(lock, view);
     let ttl = lock.ttl?;
-    let is_renewed = |it: &&Grant| it.end.min(view.now()) > it.start.1 + ttl + TOLERANCE;
+    let is_renewed = |grant: &&Grant| grant.end.min(view.now()) > grant.start.1 + ttl + TOLERANCE;
     (!grants.iter().any(is_renewed)).then_some(grants.len())
 }
 

@@ -17,7 +17,7 @@ pub(super) fn programs(settings: &Compose) -> anyhow::Result<Vec<(String, String
     Ok(settings
         .containers
         .iter()
-        .map(|it| project.program(&it.service))
+        .map(|container| project.program(&container.service))
         .collect())
 }
 
@@ -26,7 +26,7 @@ pub(super) fn may_have_jobs(settings: &Compose) -> anyhow::Result<bool> {
     Ok(settings
         .containers
         .iter()
-        .any(|it| project.may_end(&it.service, settings)))
+        .any(|container| project.may_end(&container.service, settings)))
 }
 
 /// Returns the name of the project, if the replicas belong to one, and the replicas. Completes the file of `compose`.

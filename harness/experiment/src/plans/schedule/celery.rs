@@ -15,12 +15,12 @@ pub(super) fn fields(arguments: &str) -> Result<Vec<String>, String> {
     let arguments = split(arguments).filter(|argument| !argument.trim().is_empty());
     for (index, argument) in arguments.enumerate() {
         let (parameter, value) = match argument.split_once('=') {
-            Some((name, value)) => (PARAMETERS.iter().find(|it| it.0 == name.trim()), value),
+            Some((name, value)) => (PARAMETERS.iter().find(|parameter| parameter.0 == name.trim()), value),
             None => (PARAMETERS.get(index), argument),
         };
         let value = value.trim().trim_matches(['\'', '"', '[', ']', '{', '}', '(', ')']);
         let Some((_, position)) = parameter.filter(|_| !value.contains('(')) else {
-            let names = PARAMETERS.map(|it| it.0).join(", ");
+            let names = PARAMETERS.map(|parameter| parameter.0).join(", ");
             return Err(format!(
                 "crontab takes numbers, strings and lists for {names}, and not {}",
                 argument.trim()

@@ -130,7 +130,7 @@ impl Reading {
         let own = weekdays.filter(|weekday| days.iter().any(|day| day.weekday() == *weekday));
         format!(
             "the weekday is {}",
-            own.map(|it| format!("{it:?}"))
+            own.map(|weekday| format!("{weekday:?}"))
                 .into_iter()
                 .collect::<Vec<_>>()
                 .join(" or ")
@@ -180,7 +180,7 @@ fn rewrite(entry: &str, position: usize, dialect: Dialect) -> String {
             };
             let values = (from..=to + count).step_by(step);
             values
-                .map(|it| ((it - first) % count + first).to_string())
+                .map(|value| ((value - first) % count + first).to_string())
                 .collect::<Vec<_>>()
                 .join(",")
         }
@@ -203,8 +203,10 @@ pub(super) struct Expression {
 impl Expression {
     pub fn parse(text: &str) -> Result<Expression, String> {
         let (name, rest) = text.split_once(':').unwrap_or(("", text));
-        let named = PREFIXES.iter().find(|it| it.0.eq_ignore_ascii_case(name.trim()));
-        let (mut dialect, rest) = named.map_or((None, text), |it| (Some(it.1), rest));
+        let named = PREFIXES
+            .iter()
+            .find(|prefix| prefix.0.eq_ignore_ascii_case(name.trim()));
+        let (mut dialect, rest) = named.map_or((None, text), |prefix| (Some(prefix.1), rest));
         let (first, after) = rest.trim().split_once(char::is_whitespace).unwrap_or_default();
         let zone = first.strip_prefix("CRON_TZ=").or(first.strip_prefix("TZ="));
         let rest = if zone.is_some() { after } else { rest }.trim();
@@ -221,7 +223,10 @@ impl Expression {
                  front selects a dialect"
             )
         };
-        let fields = match rest.strip_prefix("crontab(").and_then(|it| it.strip_suffix(')')) {
+        let fields = match rest
+            .strip_prefix("crontab(")
+            .and_then(|arguments| arguments.strip_suffix(')'))
+        {
             Some(arguments) => {
                 dialect = Some(Dialect::Celery);
                 celery::fields(arguments).map_err(invalid)?
@@ -234,9 +239,11 @@ impl Expression {
             .or(zone.map(|_| Dialect::Cron))
             .or(is_quartz.then_some(Dialect::Quartz));
         let reading = Reading::new(&fields, dialect.unwrap_or(Dialect::Cron)).map_err(invalid)?;
-        let others = PREFIXES.iter().filter(|it| dialect.is_none() && it.1 != Dialect::Cron);
+        let others = PREFIXES
+            .iter()
+            .filter(|prefix| dialect.is_none() && prefix.1 != Dialect::Cron);
         let rivals = others
-            .filter(|it| it.1.accepts(&fields))
+            .filter(|prefix| prefix.1.accepts(&fields))
             .filter_map(|&(prefix, dialect)| Some((prefix, dialect, Reading::new(&fields, dialect).ok()?)))
             .filter(|(.., rival)| rival.sample() != reading.sample());
         Ok(Expression {

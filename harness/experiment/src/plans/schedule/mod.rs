@@ -87,7 +87,10 @@ impl Schedule {
 
     /// Returns the changes of the time in the two years after `time`.
     fn changes(&self, time: i64) -> impl Iterator<Item = Change> {
-        let times = self.zone.following(stamp(time)).map(|it| it.timestamp().as_second());
+        let times = self
+            .zone
+            .following(stamp(time))
+            .map(|transition| transition.timestamp().as_second());
         times.take_while(move |at| *at < time + 2 * YEAR).filter_map(|at| {
             let offsets = [at - 1, at].map(|at| self.zone.to_offset(stamp(at)));
             let shift = i64::from(offsets[1].seconds() - offsets[0].seconds());
@@ -107,12 +110,12 @@ impl Schedule {
     /// Returns the first tick of a run that begins after `now`.
     fn first(&self, change: Option<TimeChange>, now: i64) -> Option<i64> {
         if let Some(kind) = change {
-            let changes = self.changes(now).filter(|it| it.kind == kind);
+            let changes = self.changes(now).filter(|change| change.kind == kind);
             return changes
-                .filter_map(|it| self.nearest(it.from - 1, Side::Before))
+                .filter_map(|change| self.nearest(change.from - 1, Side::Before))
                 .find(|tick| *tick > now + DAY);
         }
-        let is_fault_free = |time: &i64| self.changes(*time - DAY).all(|it| it.from > *time + 14 * DAY);
+        let is_fault_free = |time: &i64| self.changes(*time - DAY).all(|change| change.from > *time + 14 * DAY);
         let is_plain = |day: &i64| self.local(*day).weekday() == Weekday::Tuesday && is_fault_free(day);
         let first_since = |day| self.after(self.local(day).start_of_day().ok()?.timestamp().as_second() - 1);
         let tuesday = (2..366).map(|days| now + days * DAY).find(is_plain)?;
@@ -130,7 +133,7 @@ impl Schedule {
     /// Describes the tick at `due`, which follows that at `previous`.
     fn tick(&self, start: i64, previous: Option<i64>, due: i64, is_frequent: bool) -> Tick {
         let date = |time: i64| Nanos::secs((time - start).max(0).cast_unsigned());
-        let is_recent = |it: &Change| previous.is_some_and(|previous| previous < it.from) && it.from <= due;
+        let is_recent = |change: &Change| previous.is_some_and(|previous| previous < change.from) && change.from <= due;
         let change = self.changes(due - DAY).next().filter(is_recent);
         // A local time that does not occur is due at the change.
         let stated = previous
@@ -144,8 +147,8 @@ impl Schedule {
         let local = stated.unwrap_or(self.local(due).datetime());
         let meanings = change
             .iter()
-            .flat_map(|it| it.offsets)
-            .filter_map(|it| it.to_timestamp(local).ok());
+            .flat_map(|change| change.offsets)
+            .filter_map(|offset| offset.to_timestamp(local).ok());
         let format = if local.second() == 0 {
             "%Y-%m-%d %H:%M"
         } else {
@@ -156,11 +159,11 @@ impl Schedule {
             opens: date(due - if is_frequent || previous.is_none() { 1 } else { RARE / 2 }),
             due: date(due),
             alternatives: meanings
-                .map(|it| it.as_second())
-                .filter(|it| *it != due)
+                .map(|timestamp| timestamp.as_second())
+                .filter(|second| *second != due)
                 .map(date)
                 .collect(),
-            change: change.map(|it| it.kind),
+            change: change.map(|change| change.kind),
             is_frequent,
         }
     }
@@ -217,7 +220,7 @@ pub(crate) fn check(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
     let signal = plan.deploy.judged_signal();
     let lacks_key = signal
-        .and_then(|it| it.job.as_deref())
+        .and_then(|signal| signal.job.as_deref())
         .is_some_and(|job| !has_key_group(job));
     let problem = match dates(deploy)? {
         None if deploy.time_zone.is_some() || deploy.tick_at.is_some() || deploy.time_change.is_some() => {
@@ -228,7 +231,7 @@ pub(crate) fn check(plan: &Plan) -> Result<(), String> {
             "schedule moves the clocks of programs that the run starts on this machine: use local, docker, or a \
              compose file"
         }
-        _ if !plan.shape().has_schedule() && !signal.is_some_and(|it| it.survey) => {
+        _ if !plan.shape().has_schedule() && !signal.is_some_and(|signal| signal.survey) => {
             "schedule needs the start of the job: add job to the table observe, or the group job to writes"
         }
         _ if deploy.failure_timeout.is_none() => "schedule needs failure-timeout: set it to the time of the job's lock",
@@ -291,7 +294,7 @@ mod tests {
             let ticks = ticks(schedule, "Europe/Berlin", change).unwrap();
             let since_first: Vec<_> = ticks[1]
                 .dates()
-                .map(|it| (it - ticks[0].due).0 / Nanos::secs(60).0)
+                .map(|date| (date - ticks[0].due).0 / Nanos::secs(60).0)
                 .collect();
             assert_eq!((&*ticks[1].name, ticks[1].change, since_first), (name, change, minutes));
             assert_eq!(
@@ -313,7 +316,7 @@ mod tests {
                 let times = std::iter::successors(schedule.after(start), |time| schedule.after(*time));
                 times
                     .take(6)
-                    .map(|it| stamp(it).strftime("%m%d.%H%M").to_string())
+                    .map(|time| stamp(time).strftime("%m%d.%H%M").to_string())
                     .collect::<Vec<_>>()
                     .join(" ")
             });

@@ -60,7 +60,7 @@ impl Baseline {
     fn entries<'a>(&'a self, name: &'a str, scenario: Option<&'a str>) -> impl Iterator<Item = &'a KnownScenario> {
         self.scenario
             .iter()
-            .filter(move |it| it.name == name && scenario.is_none_or(|scenario| it.scenario == scenario))
+            .filter(move |entry| entry.name == name && scenario.is_none_or(|scenario| entry.scenario == scenario))
     }
 
     fn lists(&self, plan: &Plan, kind: &FindingKind) -> bool {
@@ -76,7 +76,7 @@ impl Baseline {
     pub(crate) fn knows_in_scenario(&self, plan: &Plan, scenario: &str, kind: &FindingKind) -> bool {
         let known = self
             .entries(&plan.name, Some(scenario))
-            .map(|it| it.anomalies.contains(&kind.to_string()));
+            .map(|entry| entry.anomalies.contains(&kind.to_string()));
         known.max().unwrap_or_else(|| self.lists(plan, kind))
     }
 
@@ -94,7 +94,7 @@ impl Baseline {
         self.lists(plan, kind)
             || self
                 .entries(&plan.name, None)
-                .any(|it| it.anomalies.contains(&kind.to_string()))
+                .any(|entry| entry.anomalies.contains(&kind.to_string()))
     }
 
     /// Returns the seconds above which a failover or an outage is slower: the longest known one, plus the spread.
@@ -102,8 +102,8 @@ impl Baseline {
     pub(crate) fn time_limit(&self, name: &str, row: &Row) -> Option<f64> {
         let times: Vec<_> = self
             .entries(name, Some(&row.scenario))
-            .filter(|it| it.fast == row.speed.is_some())
-            .flat_map(|it| it.seconds.iter().copied())
+            .filter(|entry| entry.fast == row.speed.is_some())
+            .flat_map(|entry| entry.seconds.iter().copied())
             .collect();
         let [least, most] = [f64::min, f64::max].map(|pick| times.iter().copied().reduce(pick));
         let share = MIN_SHARES[usize::from(times.len() < MEASURED)];

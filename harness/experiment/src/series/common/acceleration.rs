@@ -73,8 +73,8 @@ fn is_real(run: &FinishedRun, finding: &Finding) -> bool {
 }
 
 fn real_kinds(run: &FinishedRun) -> Vec<FindingKind> {
-    let real = run.observation.findings.iter().filter(|it| is_real(run, it));
-    real.map(|it| it.kind.clone()).collect()
+    let real = run.observation.findings.iter().filter(|finding| is_real(run, finding));
+    real.map(|finding| finding.kind.clone()).collect()
 }
 
 impl<'a> Accelerator<'a> {
@@ -86,7 +86,7 @@ impl<'a> Accelerator<'a> {
             speed,
             pacing: speed
                 .pacing(timeout)
-                .filter(|it| (plan.placement().allows_speed() || !it.is_auto) && plan.shape().gains_by_speed()),
+                .filter(|pacing| (plan.placement().allows_speed() || !pacing.is_auto) && plan.shape().gains_by_speed()),
             counts_brief: fails_from == Severity::Hazard,
             proves_each_kind: true,
             has_announced: AtomicBool::new(false),
@@ -129,9 +129,15 @@ impl<'a> Accelerator<'a> {
 
     /// Reports the first finding of a run that does not count yet.
     pub fn announce(&self, run: &FinishedRun) {
-        let is_unproven = |it: &Finding| !is_real(run, it) && !self.is_proven(run, it);
-        let mut own = run.observation.findings.iter().filter(|it| self.counts(run, it));
-        if let Some(finding) = own.find(|it| is_unproven(it) || run.observation.doubtful.contains(&it.kind)) {
+        let is_unproven = |finding: &Finding| !is_real(run, finding) && !self.is_proven(run, finding);
+        let mut own = run
+            .observation
+            .findings
+            .iter()
+            .filter(|finding| self.counts(run, finding));
+        if let Some(finding) =
+            own.find(|finding| is_unproven(finding) || run.observation.doubtful.contains(&finding.kind))
+        {
             self.harness.report(Progress::Unconfirmed {
                 scenario: &run.scenario,
                 finding,
@@ -142,7 +148,11 @@ impl<'a> Accelerator<'a> {
 
     /// Reports the first finding of a scorecard while its run is active. A cause needs the whole run.
     pub fn announce_first(&self, scenario: &str, preview: &FinishedRun) -> Interest {
-        let first = preview.observation.findings.iter().find(|it| self.counts(preview, it));
+        let first = preview
+            .observation
+            .findings
+            .iter()
+            .find(|finding| self.counts(preview, finding));
         if self.has_announced.fetch_or(first.is_some(), Ordering::Relaxed) {
             return Interest::Ended;
         }
@@ -205,15 +215,17 @@ impl<'a> Accelerator<'a> {
     /// from this wait. Speed can also leave traces, such as missed timers, which may be why a kind was missed before.
     pub fn real_around(&self, plan: &Plan, fast: &FinishedRun, findings: &[Finding], start: Nanos) -> Plan {
         let timeout = self.timeout();
-        let from = findings.iter().map(|it| it.from).min().unwrap_or_default();
-        let to = findings.iter().map(|it| it.to).max().unwrap_or_default();
+        let from = findings.iter().map(|finding| finding.from).min().unwrap_or_default();
+        let to = findings.iter().map(|finding| finding.to).max().unwrap_or_default();
         let injections = fast.observation.script.iter().flat_map(|fault| &fault.injected);
         let fault = injections
-            .map(|it| it.at)
+            .map(|injection| injection.at)
             .filter(|at| (start..=from).contains(at))
             .min();
-        let can_skip =
-            plan.deploy.effects.is_none() && findings.iter().all(|it| !self.kinds().missed.contains(&it.kind));
+        let can_skip = plan.deploy.effects.is_none()
+            && findings
+                .iter()
+                .all(|finding| !self.kinds().missed.contains(&finding.kind));
         let in_plan = |time: Nanos| Nanos::millis((time - start).0 / 1_000_000);
         let keys = Written {
             speed: Some(self.speed),
@@ -227,7 +239,7 @@ impl<'a> Accelerator<'a> {
     }
 
     fn timeout(&self) -> Nanos {
-        self.pacing.map_or(Nanos::ZERO, |it| it.timeout)
+        self.pacing.map_or(Nanos::ZERO, |pacing| pacing.timeout)
     }
 
     /// Returns the findings of `run` that need a proof. Violations are first.
@@ -241,11 +253,11 @@ impl<'a> Accelerator<'a> {
             .observation
             .findings
             .iter()
-            .filter(|it| self.counts(run, it))
+            .filter(|finding| self.counts(run, finding))
             .cloned();
-        let mut open: Vec<_> = own.filter(|it| !known.includes(&it.kind, reason)).collect();
+        let mut open: Vec<_> = own.filter(|finding| !known.includes(&finding.kind, reason)).collect();
         if !self.proves_each_kind && known.has_violation() {
-            open.retain(|it| it.kind.severity == Severity::Violation);
+            open.retain(|finding| finding.kind.severity == Severity::Violation);
         }
         open
     }
@@ -265,17 +277,19 @@ impl<'a> Accelerator<'a> {
                     .chain(&kinds.repeated)
                     .any(|(_, known)| known.causes.contains(cause))
             };
-            let is_taken = |it: &Finding| {
-                let most = if kinds.missed.contains(&it.kind) {
+            let is_taken = |finding: &Finding| {
+                let most = if kinds.missed.contains(&finding.kind) {
                     RIVAL_PROOFS
                 } else {
                     1
                 };
-                let serves = |claim: &&Claim| kinds.proven.serves(claim, &it.kind, &reason);
+                let serves = |claim: &&Claim| kinds.proven.serves(claim, &finding.kind, &reason);
                 kinds.pending.iter().filter(serves).count() >= most
             };
             let open = self.open_among(&kinds.proven, run, &reason);
-            let mut worst = open.iter().filter(|it| it.kind.severity == open[0].kind.severity);
+            let mut worst = open
+                .iter()
+                .filter(|finding| finding.kind.severity == open[0].kind.severity);
             reason.causes.iter().all(is_known) && worst.any(is_taken)
         };
         kinds.proofs.waiting += 1;
@@ -287,7 +301,7 @@ impl<'a> Accelerator<'a> {
         let wanted = self.open_among(&kinds.proven, run, &reason);
         kinds
             .pending
-            .extend(wanted.iter().map(|it| (it.kind.clone(), reason.clone())));
+            .extend(wanted.iter().map(|finding| (finding.kind.clone(), reason.clone())));
         wanted
     }
 
@@ -301,16 +315,18 @@ impl<'a> Accelerator<'a> {
             ..
         } = plan.clone();
         let shown = |run: &FinishedRun| {
-            let follows_wait = |it: &Finding, start: Nanos| {
+            let follows_wait = |finding: &Finding, start: Nanos| {
                 let start = start + Nanos(self.timeout().0 / 2);
-                has_times(it) && it.from > start && run.speed.was_real_between(start, it.to)
+                has_times(finding) && finding.from > start && run.speed.was_real_between(start, finding.to)
             };
-            let is_shown = |it: &&Finding| is_real(run, it) || real_from.is_some_and(|start| follows_wait(it, start));
+            let is_shown = |finding: &&Finding| {
+                is_real(run, finding) || real_from.is_some_and(|start| follows_wait(finding, start))
+            };
             run.observation
                 .findings
                 .iter()
                 .filter(is_shown)
-                .map(|it| it.kind.clone())
+                .map(|finding| finding.kind.clone())
                 .collect::<Vec<_>>()
         };
         // A preview proves nothing, because only the end of a run records the delays that can excuse a finding. The
@@ -339,14 +355,14 @@ impl<'a> Accelerator<'a> {
                 kinds.proven.add([kind], &reason);
             }
         }
-        kinds.proofs.active.retain(|it| *it != active);
+        kinds.proofs.active.retain(|proof| *proof != active);
         let missed = self.open_among(&kinds.proven, fast, &reason);
-        kinds.missed.extend(missed.into_iter().map(|it| it.kind));
+        kinds.missed.extend(missed.into_iter().map(|finding| finding.kind));
         for finding in claimed {
             let index = kinds
                 .pending
                 .iter()
-                .position(|it| it.0 == finding.kind && it.1 == reason);
+                .position(|pending| pending.0 == finding.kind && pending.1 == reason);
             kinds.pending.swap_remove(index.expect("the kind was claimed"));
         }
         self.settled.notify_all();
@@ -387,11 +403,12 @@ impl<'a> Accelerator<'a> {
             ..
         } = run;
         let is_proven = |kind: &FindingKind| kinds.proven.includes(kind, &reason) || real.contains(kind);
-        let stays =
-            |it: &Finding| real.contains(&it.kind) || is_proven(consequences.cause_of(&it.kind).unwrap_or(&it.kind));
-        let mut removed: Vec<_> = observation.findings.extract_if(.., |it| !stays(it)).collect();
+        let stays = |finding: &Finding| {
+            real.contains(&finding.kind) || is_proven(consequences.cause_of(&finding.kind).unwrap_or(&finding.kind))
+        };
+        let mut removed: Vec<_> = observation.findings.extract_if(.., |finding| !stays(finding)).collect();
         if !removed.is_empty() && observation.validity != Validity::Unknown {
-            observation.validity = match observation.findings.first().map(|it| it.kind.severity) {
+            observation.validity = match observation.findings.first().map(|finding| finding.kind.severity) {
                 Some(Severity::Violation) => Validity::Invalid,
                 Some(Severity::Hazard) => Validity::ValidWithHazards,
                 None => Validity::Valid,
@@ -399,15 +416,17 @@ impl<'a> Accelerator<'a> {
         }
         observation
             .doubtful
-            .retain(|kind| removed.iter().all(|it| it.kind != *kind));
-        removed.retain(|it| (!it.kind.brief || self.counts_brief) && consequences.cause_of(&it.kind).is_none());
+            .retain(|kind| removed.iter().all(|finding| finding.kind != *kind));
+        removed.retain(|finding| {
+            (!finding.kind.brief || self.counts_brief) && consequences.cause_of(&finding.kind).is_none()
+        });
         removed
     }
 
     /// A run with a finding that was neither proven nor refuted has no verdict.
     pub fn drop_unproven(&self, confirmed: &mut Confirmed) {
         let mut open = self.take_unproven(&mut confirmed.run);
-        open.retain(|it| confirmed.doubts.iter().all(|doubt| doubt.kind != it.kind));
+        open.retain(|finding| confirmed.doubts.iter().all(|doubt| doubt.kind != finding.kind));
         let run = &mut confirmed.run;
         if let Some(first) = open.first().filter(|_| run.observation.validity != Validity::Invalid) {
             run.observation.validity = Validity::Unknown;

@@ -229,7 +229,7 @@ impl Findings {
         Explored {
             outcome: self.outcome,
             cases,
-            leads: self.leads.into_values().filter(|it| it.runs >= LEAD_RUNS).collect(),
+            leads: self.leads.into_values().filter(|lead| lead.runs >= LEAD_RUNS).collect(),
         }
     }
 }
@@ -264,7 +264,7 @@ mod tests {
         let leads = findings.finish(&search).leads;
         let leads: Vec<_> = leads
             .iter()
-            .map(|it| (it.text.as_str(), it.runs, it.run.is_some()))
+            .map(|lead| (lead.text.as_str(), lead.runs, lead.run.is_some()))
             .collect();
         assert_eq!(leads, [("n1 lacks revision 9", 3, true)]);
     }

@@ -124,14 +124,16 @@ impl FollowUp<'_> {
             // The rest of the run could have explained its other findings.
             run.observation
                 .findings
-                .retain(|it| claimed.iter().any(|own| own.kind == it.kind));
+                .retain(|finding| claimed.iter().any(|own| own.kind == finding.kind));
         }
         let missing = accelerator.open(fast);
-        let is_lost = |it: &Finding| {
-            !it.kind.brief && accelerator.is_proven(fast, it) && run.observation.finding_of_kind(&it.kind).is_none()
+        let is_lost = |finding: &Finding| {
+            !finding.kind.brief
+                && accelerator.is_proven(fast, finding)
+                && run.observation.finding_of_kind(&finding.kind).is_none()
         };
         let fact = RunFact::Tried {
-            missing: missing.iter().map(|it| it.kind.severity).max(),
+            missing: missing.iter().map(|finding| finding.kind.severity).max(),
             can_refute: run.can_refute(),
             loses_finding: run.was_cut_short || seen.findings.iter().any(is_lost),
         };

@@ -60,12 +60,12 @@ fn window(events: &[Event], numbers: &Range<u32>) -> Vec<Event> {
 pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Member]) -> Vec<Option<FinishedRun>> {
     let seen = &run.observation;
     let has_verdict = run.validity_without_idle_kinds.unwrap_or(seen.validity) < Validity::Unknown;
-    let is_clean = has_verdict && seen.failure.is_none() && seen.findings.iter().all(|it| it.kind.brief);
+    let is_clean = has_verdict && seen.failure.is_none() && seen.findings.iter().all(|finding| finding.kind.brief);
     let folder = run
         .folder
         .as_ref()
         .filter(|_| is_clean)
-        .map(|it| it.path().join(&plan.name).join("latest"));
+        .map(|folder| folder.path().join(&plan.name).join("latest"));
     let Some((Ok(Run { history, verdicts, .. }), folder)) = folder.map(|folder| (harness.check(&folder), folder))
     else {
         return Vec::new();
@@ -76,7 +76,7 @@ pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Membe
         let has_overlap = seen
             .findings
             .iter()
-            .any(|it| seen.episode_of(it).is_some_and(|it| numbers.contains(&it)));
+            .any(|finding| seen.episode_of(finding).is_some_and(|number| numbers.contains(&number)));
         if injected < alone.script.len() {
             return None;
         }
@@ -89,14 +89,14 @@ pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Membe
             &folder,
         );
         let figures = judged.verdicts.iter().flat_map(|verdict| &verdict.measurements);
-        let figures = figures.filter(|it| FIGURES.contains(&it.name.as_str()));
+        let figures = figures.filter(|figure| FIGURES.contains(&figure.name.as_str()));
         let mut part = FinishedRun::new(Observation::default(), Default::default());
-        part.figures = figures.map(|it| (it.name.clone(), it.value)).collect();
+        part.figures = figures.map(|figure| (figure.name.clone(), figure.value)).collect();
         // The plan of the window still has the steps of the other members.
         let has_step = alone.script.iter().any(|fault| fault.step_fault().is_some());
         judged
             .verdicts
-            .retain(|it| has_step || it.checker != splitbrain_elections::STEPS);
+            .retain(|verdict| has_step || verdict.checker != splitbrain_elections::STEPS);
         part.remarks = remarks(&judged.history, &judged.verdicts);
         part.observation
             .findings
@@ -116,9 +116,9 @@ pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Membe
 
 /// Returns the position of the first fault of an episode. What happens in the wait for it follows from earlier faults.
 fn first_fault(events: &[Event], number: u32) -> Option<usize> {
-    let episode = events.iter().position(|it| it.body == Body::Episode { number })?;
+    let episode = events.iter().position(|event| event.body == Body::Episode { number })?;
     let wait = events[episode..]
         .iter()
-        .position(|it| matches!(it.body, Body::Fault(_)));
+        .position(|event| matches!(event.body, Body::Fault(_)));
     Some(episode + wait.unwrap_or(0))
 }

@@ -43,7 +43,7 @@ pub struct Hosts<'a> {
 impl Hosts<'_> {
     fn note_unconfirmed(&mut self, Confirmed { run, doubts, .. }: &Confirmed, is_of_group: bool) {
         self.unconfirmed
-            .retain(|it| !it.is_of_group || doubts.iter().all(|doubt| doubt.kind != it.kind));
+            .retain(|earlier| !earlier.is_of_group || doubts.iter().all(|doubt| doubt.kind != earlier.kind));
         for found in &run.unconfirmed {
             if self.unconfirmed.iter().all(|known| known.kind != found.kind) {
                 self.unconfirmed.push(Unconfirmed {

@@ -53,7 +53,7 @@ impl Proven {
         let is_related = || {
             why.is_fault_free
                 || why.scenario == reason.scenario
-                || why.causes.iter().any(|it| reason.causes.contains(it))
+                || why.causes.iter().any(|cause| reason.causes.contains(cause))
         };
         shown == kind && (kind.severity < self.fails_from || reason.scenario.is_empty() || is_related())
     }
@@ -76,7 +76,7 @@ mod tests {
         let reason = |scenario: &str, causes: &[&str]| Reason {
             scenario: scenario.into(),
             is_fault_free: scenario == "no-fault",
-            causes: causes.iter().map(|it| it.to_string()).collect(),
+            causes: causes.iter().map(|cause| cause.to_string()).collect(),
         };
         let counts = |severity, fails_from, shown: Reason, other: Reason| {
             let kind = FindingKind {

@@ -44,13 +44,13 @@ impl Scenarios {
         let mut all = Scenario::built_in();
         for path in folders
             .iter()
-            .map(|it| files_in(it))
+            .map(|folder| files_in(folder))
             .collect::<Result<Vec<_>, _>>()?
             .concat()
         {
             let name = path.file_stem().unwrap_or_default().to_string_lossy();
             let parsed =
-                text_file::read(&path, 1).and_then(|it| Scenario::parse(&name, &it).map_err(|e| e.to_string()));
+                text_file::read(&path, 1).and_then(|text| Scenario::parse(&name, &text).map_err(|e| e.to_string()));
             let new =
                 parsed.map_err(|why| Error::usage_error(format!("invalid scenario {}: {why}", path.display())))?;
             match all.iter_mut().find(|known| known.name == new.name) {
@@ -63,7 +63,9 @@ impl Scenarios {
 
     /// Returns the name and the incident of each scenario.
     pub fn list(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|it| (it.name.as_str(), it.incident.as_str()))
+        self.0
+            .iter()
+            .map(|scenario| (scenario.name.as_str(), scenario.incident.as_str()))
     }
 
     /// Returns the scenario of a name such as `lock-server-restarts/redis`.
@@ -71,7 +73,7 @@ impl Scenarios {
         let found = self
             .0
             .iter()
-            .find(|it| Some(it.name.as_str()) == name.split('/').next());
+            .find(|scenario| Some(scenario.name.as_str()) == name.split('/').next());
         found.ok_or_else(|| Error::usage_error(format!("unknown scenario '{name}': see `splitbrain list scenarios`")))
     }
 }
@@ -83,7 +85,10 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, Error> {
         .flatten()
         .filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
     let mut files: Vec<_> = visible.map(|entry| entry.path()).into_iter().collect();
-    files.retain(|path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml")));
+    files.retain(|path| {
+        path.extension()
+            .is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
+    });
     files.sort();
     match files.is_empty() {
         true => Err(failed(
@@ -104,7 +109,11 @@ pub(crate) struct Setting {
 impl Setting {
     pub fn new(plan: &Plan, system: &dyn System) -> Setting {
         let header = create_history_header(plan, plan.seed.unwrap_or(0), system);
-        let effects = plan.deploy.effects.as_ref().and_then(|it| it.host(&header.hosts));
+        let effects = plan
+            .deploy
+            .effects
+            .as_ref()
+            .and_then(|effects| effects.host(&header.hosts));
         let role_of = |host: Name| {
             // Replicated servers that also hold the rows still have one role.
             let is_apart = effects == Some(host) && plan.deploy.server_system.is_none() && plan.nodes == 2;
@@ -132,7 +141,8 @@ impl Setting {
     pub fn with_script(&self, script: Vec<ScheduledFault>) -> Plan {
         let recovery = self.recovery();
         let turns = self.stage.candidates.len() as u64;
-        let grace = |it: &ScheduledFault| it.grace.unwrap_or_default() * if it.rolling.is_some() { turns } else { 1 };
+        let grace =
+            |fault: &ScheduledFault| fault.grace.unwrap_or_default() * if fault.rolling.is_some() { turns } else { 1 };
         let graces = script.iter().map(grace).fold(Nanos::ZERO, |sum, grace| sum + grace);
         let ends = episode_ends(&script, self.stage.candidates.len()).into_iter();
         Plan {
@@ -180,7 +190,7 @@ impl Setting {
         }
         if let Some(case) = cases
             .iter()
-            .find(|it| it.needs_own_run && self.header.plan.shape().has_schedule())
+            .find(|case| case.needs_own_run && self.header.plan.shape().has_schedule())
         {
             if cases.len() > 1 && self.stage.skips_waits {
                 return Err(Error::usage_error(format!(
@@ -253,10 +263,11 @@ impl Setting {
             .deploy
             .write_patterns()
             .iter()
-            .any(|it| has_group(it, "token"));
+            .any(|pattern| has_group(pattern, "token"));
         let promises = self.header.promises.iter();
-        let promises = promises.filter(|it| !has_tokens || it.guarantee != Guarantee::OrderedEffects);
-        let strict = promises.filter(|it| EXCUSABLE.contains(&it.guarantee) && !it.holds.excludes(excuse));
+        let promises = promises.filter(|promise| !has_tokens || promise.guarantee != Guarantee::OrderedEffects);
+        let strict =
+            promises.filter(|promise| EXCUSABLE.contains(&promise.guarantee) && !promise.holds.excludes(excuse));
         strict
             .filter_map(|promise| {
                 let kinds = match &promise.holds {

@@ -192,7 +192,7 @@ impl Budget<'_> {
         let findings = &run.run.observation.findings;
         let sought = self
             .sought
-            .filter(|sought| findings.iter().any(|it| sought.kinds.contains(&it.kind)));
+            .filter(|sought| findings.iter().any(|finding| sought.kinds.contains(&finding.kind)));
         run.is_needed |= sought.is_some();
         let Recorded { new, folder } = on_run(search, runs, plan, run)?;
         let is_found = sought

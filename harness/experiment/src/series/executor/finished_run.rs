@@ -96,8 +96,8 @@ impl FinishedRun {
     /// Returns the headlines of the causes of the findings.
     pub fn causes(&self) -> Vec<String> {
         let all = diagnose(&[("", &self.reading)]).causes.into_iter();
-        all.filter(|it| it.kind != CauseKind::Advice)
-            .map(|it| it.headline())
+        all.filter(|cause| cause.kind != CauseKind::Advice)
+            .map(|cause| cause.headline())
             .collect()
     }
 
@@ -160,9 +160,14 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
     history.events.iter().for_each(|event| effects.apply_event(event));
     let effective = effects.effective_kinds();
     let injected = script.iter().filter(|fault| fault.injected.is_some());
-    let restarts = verdicts.iter().filter(|it| it.checker == Guarantee::Restart.name());
+    let restarts = verdicts
+        .iter()
+        .filter(|verdict| verdict.checker == Guarantee::Restart.name());
     let crashes = restarts.flat_map(|verdict| &verdict.anomalies);
-    let mut unknown = verdicts.iter().find(|it| it.validity == Validity::Unknown).cloned();
+    let mut unknown = verdicts
+        .iter()
+        .find(|verdict| verdict.validity == Validity::Unknown)
+        .cloned();
     let mut header = history.header.clone();
     header
         .plan
@@ -172,53 +177,67 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
     let has_idle_kinds = header.plan.fault_kinds() != history.header.plan.fault_kinds();
     let validity_without_idle_kinds = (unknown.is_some() && has_idle_kinds).then(|| {
         let verdicts = harness.registry.judge(&header, &history.events);
-        unknown = verdicts.iter().find(|it| it.validity == Validity::Unknown).cloned();
+        unknown = verdicts
+            .iter()
+            .find(|verdict| verdict.validity == Validity::Unknown)
+            .cloned();
         worst_validity(&verdicts)
     });
     let figures = verdicts.iter().flat_map(|verdict| &verdict.measurements);
     let has_begun = |phase| history.events.iter().any(|event| event.body == Body::Phase { phase });
-    let doubts_leader = |it: &Verdict| {
-        let is_liveness = matches!(it.checker.parse(), Ok(Guarantee::Recovery | Guarantee::FinalAgreement));
-        is_liveness && it.validity == Validity::Unknown
+    let doubts_leader = |verdict: &Verdict| {
+        let is_liveness = matches!(
+            verdict.checker.parse(),
+            Ok(Guarantee::Recovery | Guarantee::FinalAgreement)
+        );
+        is_liveness && verdict.validity == Validity::Unknown
     };
-    let is_untested = |it: &Verdict| {
-        it.checker.parse::<WriteFault>().is_ok()
-            || it.checker == STEPS
-            || it.measurements.iter().any(|it| it.name == IDLE_CLOCK_JUMPS)
+    let is_untested = |verdict: &Verdict| {
+        verdict.checker.parse::<WriteFault>().is_ok()
+            || verdict.checker == STEPS
+            || verdict
+                .measurements
+                .iter()
+                .any(|measurement| measurement.name == IDLE_CLOCK_JUMPS)
     };
     let has_stalled = history
         .events
         .iter()
         .any(|event| matches!(event.body, Body::Stalled { .. }));
     let observation = observer.finish(verdicts, script.clone(), None);
-    let first_fault = history.events.iter().find(|it| matches!(it.body, Body::Fault(_)));
+    let first_fault = history.events.iter().find(|event| matches!(event.body, Body::Fault(_)));
     let is_early = |kind: &FindingKind| {
-        let verdict = verdicts.iter().find(|it| it.checker == kind.checker);
+        let verdict = verdicts.iter().find(|verdict| verdict.checker == kind.checker);
         verdict.zip(first_fault).is_some_and(|(verdict, fault)| {
-            let mut own = verdict.anomalies.iter().filter(|it| it.severity == kind.severity);
-            verdict.total_anomalies == verdict.anomalies.len() as u64 && own.all(|it| it.to < fault.time)
+            let mut own = verdict
+                .anomalies
+                .iter()
+                .filter(|anomaly| anomaly.severity == kind.severity);
+            verdict.total_anomalies == verdict.anomalies.len() as u64 && own.all(|anomaly| anomaly.to < fault.time)
         })
     };
     let proven = proven_at_any_speed(&judged.history.header, &judged.history.events, verdicts);
     let is_proven = |kind: &FindingKind| {
         proven
             .iter()
-            .any(|(name, it)| *name == kind.checker && it.severity == kind.severity)
+            .any(|(name, anomaly)| *name == kind.checker && anomaly.severity == kind.severity)
     };
-    let is_lead = |it: &&Verdict| it.validity == Validity::Unknown && it.checker != COVERAGE && !is_untested(it);
+    let is_lead = |verdict: &&Verdict| {
+        verdict.validity == Validity::Unknown && verdict.checker != COVERAGE && !is_untested(verdict)
+    };
     let lead = verdicts.iter().find(is_lead).filter(|_| has_begun(RunPhase::End));
     Ok(FinishedRun {
-        lead: lead.map(|it| format!("{}: {}", it.checker, it.summary)),
+        lead: lead.map(|verdict| format!("{}: {}", verdict.checker, verdict.summary)),
         at_any_speed: observation
             .findings
             .iter()
-            .map(|it| it.kind.clone())
+            .map(|finding| finding.kind.clone())
             .filter(is_proven)
             .collect(),
         before_faults: observation
             .findings
             .iter()
-            .map(|it| it.kind.clone())
+            .map(|finding| finding.kind.clone())
             .filter(is_early)
             .collect(),
         lacks_leader: !has_begun(RunPhase::Faults)
@@ -230,11 +249,11 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         is_untested: unknown.is_some()
             && verdicts
                 .iter()
-                .all(|it| it.validity != Validity::Unknown || is_untested(it)),
+                .all(|verdict| verdict.validity != Validity::Unknown || is_untested(verdict)),
         why_unknown: unknown.map(|verdict| verdict.summary).unwrap_or_default(),
-        has_step_down_line: history.events.iter().any(|it| {
+        has_step_down_line: history.events.iter().any(|event| {
             matches!(
-                it.body,
+                event.body,
                 Body::Pattern {
                     key: SignalKey::Deposed,
                     similarity: None,
@@ -244,7 +263,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         }),
         doubts_signals: verdicts
             .iter()
-            .any(|it| it.checker == "signals" && it.validity == Validity::Unknown),
+            .any(|verdict| verdict.checker == "signals" && verdict.validity == Validity::Unknown),
         validity_without_idle_kinds,
         reading,
         steps: Learned::of(&judged.history.header, &judged.history.events),
@@ -252,7 +271,10 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         is_fault_free: false,
         speed: SpeedLog::of(&judged.history.events),
         unconfirmed: Vec::new(),
-        was_cut_short: history.events.iter().any(|it| matches!(it.body, Body::Aborted { .. })),
+        was_cut_short: history
+            .events
+            .iter()
+            .any(|event| matches!(event.body, Body::Aborted { .. })),
         remarks: super::remarks(history, verdicts),
         crashes: crashes.filter_map(|crash| crash.explanation.first().cloned()).collect(),
         effects: injected

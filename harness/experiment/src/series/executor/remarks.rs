@@ -18,9 +18,9 @@ pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -
     let forced = (0..events.len()).find_map(|at| forced_kill(&events[at..], &header.plan));
     let of_writes = verdicts
         .iter()
-        .filter(|it| it.checker.parse::<WriteFault>().is_ok() || it.checker == STEPS);
+        .filter(|verdict| verdict.checker.parse::<WriteFault>().is_ok() || verdict.checker == STEPS);
     of_writes
-        .map(|it| it.summary.clone())
+        .map(|verdict| verdict.summary.clone())
         .chain(of_figures)
         .chain(forced)
         .chain(have_all_crashed(header, verdicts).then(|| "each replica exited, and needed a restart".into()))
@@ -30,17 +30,18 @@ pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -
 
 fn have_all_crashed(header: &Header, verdicts: &[Verdict]) -> bool {
     let anomalies = verdicts.iter().flat_map(|verdict| &verdict.anomalies);
-    let crashes = anomalies.filter(|it| it.guarantee == Guarantee::Restart);
-    let crashed: Vec<_> = crashes.flat_map(|it| it.hosts.iter().copied()).collect();
-    let mut replicas = header.hosts.iter().filter(|it| it.accepts_operations);
-    !crashed.is_empty() && replicas.all(|it| crashed.contains(&it.name))
+    let crashes = anomalies.filter(|anomaly| anomaly.guarantee == Guarantee::Restart);
+    let crashed: Vec<_> = crashes.flat_map(|crash| crash.hosts.iter().copied()).collect();
+    let mut replicas = header.hosts.iter().filter(|host| host.accepts_operations);
+    !crashed.is_empty() && replicas.all(|replica| crashed.contains(&replica.name))
 }
 
 /// Returns `true` if a fault follows the start of a job whose end no line shows.
 fn may_miss_job(plan: &Plan) -> bool {
-    let job = plan.deploy.judged_signal().and_then(|it| it.job.as_ref());
+    let job = plan.deploy.judged_signal().and_then(|signal| signal.job.as_ref());
     let mut triggers = plan.script.iter().flat_map(|fault| &fault.when);
-    !plan.shape().has_job_ends() && job.is_some_and(|job| triggers.any(|it| it.to_string() == format!("log:{job}")))
+    !plan.shape().has_job_ends()
+        && job.is_some_and(|job| triggers.any(|trigger| trigger.to_string() == format!("log:{job}")))
 }
 
 /// Describes the termination that is the first of `events`, if its grace period has run out.
@@ -54,7 +55,7 @@ fn forced_kill(events: &[Event], plan: &Plan) -> Option<String> {
         _ => return None,
     };
     // The kubelet and systemd kill at the same time as the run, so a later exit proves nothing.
-    let in_time = &events[..events.iter().position(|it| it.time >= events[0].time + *grace)?];
+    let in_time = &events[..events.iter().position(|event| event.time >= events[0].time + *grace)?];
     let mut running = step.targets.clone();
     for event in in_time {
         match &event.body {

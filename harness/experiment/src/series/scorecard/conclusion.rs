@@ -29,16 +29,21 @@ impl Conclusion {
         mut unconfirmed: Vec<Unconfirmed>,
     ) -> Conclusion {
         let Series { plan, options, .. } = series;
-        unconfirmed.retain(|it| outcome.findings.iter().all(|found| found.group.kind != it.kind));
+        unconfirmed.retain(|doubt| outcome.findings.iter().all(|found| found.group.kind != doubt.kind));
         let has_open_failure = card.iter().any(|card| card.has_open_failure(plan, &unconfirmed));
         let scorecard = card.map(|mut card| {
             if series.runs.was_interrupted() {
                 card.end_early("the test was interrupted");
-            } else if outcome.findings.iter().any(|it| options.is_goal(&it.group.kind)) {
+            } else if outcome
+                .findings
+                .iter()
+                .any(|finding| options.is_goal(&finding.group.kind))
+            {
                 card.end_early("--first has ended the test");
             }
             let mut scorecard = card.finish(plan);
-            let is_of_no_row = |it: &&Unconfirmed| scorecard.rows.iter().all(|row| !row.summary.starts_with(&it.title));
+            let is_of_no_row =
+                |doubt: &&Unconfirmed| scorecard.rows.iter().all(|row| !row.summary.starts_with(&doubt.title));
             let others = unconfirmed
                 .iter()
                 .filter(is_of_no_row)
@@ -113,9 +118,16 @@ fn compare_with_baseline(
     if let Some(card) = &mut result.scorecard {
         let failing: Vec<_> = card.rows.iter().filter(|row| row.fails).collect();
         counted.extend((!failing.is_empty()).then_some(Severity::Violation));
-        let others = new.iter().filter(|it| it.follows.is_none()).map(|it| &it.group);
-        let others = others.filter(|it| it.kind.severity >= fails_from);
-        let others = others.filter(|it| failing.iter().all(|row| !row.anomalies.contains(&it.kind.to_string())));
+        let others = new
+            .iter()
+            .filter(|finding| finding.follows.is_none())
+            .map(|finding| &finding.group);
+        let others = others.filter(|group| group.kind.severity >= fails_from);
+        let others = others.filter(|group| {
+            failing
+                .iter()
+                .all(|row| !row.anomalies.contains(&group.kind.to_string()))
+        });
         card.other_failures = others.map(|group| format!("{}: {}", group.kind, group.title)).collect();
     }
     counted

@@ -140,8 +140,9 @@ impl<'a> Card<'a> {
                 .any(|name| name.split('/').next() == Some(scenario))
         };
         let is_deep = depth == Depth::Deep;
-        let is_wanted =
-            |it: &&Scenario| (!it.is_foreign(&setting.stage) && (!it.deep || is_deep)) || is_named(&it.name);
+        let is_wanted = |scenario: &&Scenario| {
+            (!scenario.is_foreign(&setting.stage) && (!scenario.deep || is_deep)) || is_named(&scenario.name)
+        };
         for scenario in options.scenarios.0.iter().filter(is_wanted) {
             let entry = |name: &str, case: Option<Case>, why: String| Entry {
                 is_optional: scenario.deep && !is_named(&scenario.name),
@@ -201,9 +202,9 @@ impl<'a> Card<'a> {
         }
         let is_selected = |row: &str| names.is_none_or(|names| names.iter().any(|name| selects(name, row)));
         let (fault_free, mut others): (Vec<Entry>, Vec<Entry>) =
-            entries.into_iter().partition(|it| it.row.is_fault_free);
+            entries.into_iter().partition(|entry| entry.row.is_fault_free);
         let is_learning_scenario = |entry: &Entry| LEARNING_SCENARIOS.contains(&entry.row.scenario.as_str());
-        others.retain(|it| is_selected(&it.row.scenario) || (steps.is_some() && is_learning_scenario(it)));
+        others.retain(|entry| is_selected(&entry.row.scenario) || (steps.is_some() && is_learning_scenario(entry)));
         // The first shard has the steps, so it needs their learning scenarios.
         let has_steps = setting.header.plan.obstacle_to_steps().is_none();
         let own = others.into_iter().enumerate().filter(|(index, entry)| {
@@ -238,7 +239,13 @@ impl<'a> Card<'a> {
         let mut order: Vec<_> = (0..card.entries.len()).collect();
         order.sort_by_key(|index| {
             let scenario = card.entries[*index].case.as_ref().map(|case| &case.scenario);
-            scenario.map(|it| (!it.is_fault_free(), it.rank.unwrap_or(u32::MAX), it.deep))
+            scenario.map(|scenario| {
+                (
+                    !scenario.is_fault_free(),
+                    scenario.rank.unwrap_or(u32::MAX),
+                    scenario.deep,
+                )
+            })
         });
         for &index in (0..options.rounds).flat_map(|_| &order) {
             card.queue_after(index, RowFact::Round, setting);
@@ -291,15 +298,18 @@ impl<'a> Card<'a> {
 
     /// Returns the number of rows that have a result, and of those that can get one.
     pub fn count_rows(&self) -> (usize, usize) {
-        let open = self.entries.iter().filter(|it| it.row.is_pending && it.row.runs == 0);
+        let open = self
+            .entries
+            .iter()
+            .filter(|entry| entry.row.is_pending && entry.row.runs == 0);
         let all = self.cases().count();
         (all - open.count(), all)
     }
 
     /// Returns the rows whose first run has started, and has no result yet.
     pub fn active_rows(&self) -> Vec<&str> {
-        let is_active = |(index, it): &(usize, &Entry)| {
-            it.row.is_pending && it.row.runs == 0 && self.waiting.iter().all(|(other, _)| other != index)
+        let is_active = |(index, entry): &(usize, &Entry)| {
+            entry.row.is_pending && entry.row.runs == 0 && self.waiting.iter().all(|(other, _)| other != index)
         };
         let active = self.entries.iter().enumerate().filter(is_active);
         active.map(|(_, entry)| entry.row.scenario.as_str()).collect()
@@ -313,7 +323,7 @@ impl<'a> Card<'a> {
 
     /// Returns `true` while the run without faults can still end the scorecard.
     pub fn may_become_void(&self) -> bool {
-        let is_open = |it: &Entry| it.row.is_fault_free && it.case.is_some() && it.row.runs == 0;
+        let is_open = |entry: &Entry| entry.row.is_fault_free && entry.case.is_some() && entry.row.runs == 0;
         self.ends_if_void && self.options.baseline.is_empty() && self.entries.iter().any(is_open)
     }
 
@@ -323,7 +333,7 @@ impl<'a> Card<'a> {
         let fault_free = self
             .entries
             .iter()
-            .position(|it| it.row.is_fault_free && it.row.runs > 0);
+            .position(|entry| entry.row.is_fault_free && entry.row.runs > 0);
         let fault_free = fault_free.filter(|_| self.ends_if_void && self.options.baseline.is_empty());
         match fault_free.and_then(|index| rows::decisive(&self.entries[index].attempts, self.charges(index))) {
             Some((_, Standing::Violation)) => self.end_early("fix no-fault first, or add --keep-going"),
@@ -419,10 +429,10 @@ impl<'a> Card<'a> {
         self.is_fast &= run.speed.obstacle.is_none();
         entry.row.speed = self.is_fast.then(|| run.speed.mean().round() as u32);
         if entry.row.is_fault_free {
-            let is_known = |it: &Finding| attempt.findings.iter().any(|own| own.kind == it.kind);
+            let is_known = |finding: &Finding| attempt.findings.iter().any(|own| own.kind == finding.kind);
             entry
                 .attempts
-                .retain(|it| !(it.is_foreign && it.findings.iter().all(is_known)));
+                .retain(|attempt| !(attempt.is_foreign && attempt.findings.iter().all(is_known)));
             self.fault_free
                 .extend(attempt.findings.iter().map(|found| found.kind.clone()));
             // The checkers accuse nobody of a leader that is lost without a fault, and neither may the other rows.
@@ -459,15 +469,21 @@ impl<'a> Card<'a> {
         let fault_free = self
             .entries
             .iter()
-            .position(|it| it.row.is_fault_free && it.case.is_some());
+            .position(|entry| entry.row.is_fault_free && entry.case.is_some());
         let Some(fault_free) = fault_free.filter(|fault_free| *fault_free != index) else {
             return false;
         };
-        let is_new = |early: &Attempt| early.findings.iter().any(|it| self.charges(index).includes(&it.kind));
+        let is_new = |early: &Attempt| {
+            early
+                .findings
+                .iter()
+                .any(|finding| self.charges(index).includes(&finding.kind))
+        };
         let Some(early) = attempt.split_off_early(run).filter(is_new) else {
             return false;
         };
-        self.fault_free.extend(early.findings.iter().map(|it| it.kind.clone()));
+        self.fault_free
+            .extend(early.findings.iter().map(|finding| finding.kind.clone()));
         self.news
             .extend((self.entries[fault_free].row.runs > 0).then_some(fault_free));
         self.entries[fault_free].attempts.push(early);
@@ -476,14 +492,18 @@ impl<'a> Card<'a> {
 
     /// Sets the folder of the newest run of a row.
     pub fn set_folder(&mut self, index: usize, folder: Option<PathBuf>) {
-        let Some(command) = self.entries[index].attempts.last().map(|it| it.command.clone()) else {
+        let Some(command) = self.entries[index]
+            .attempts
+            .last()
+            .map(|attempt| attempt.command.clone())
+        else {
             return;
         };
         // The command has the seed, so only the two parts of one run share it.
         let attempts = self.entries.iter_mut().flat_map(|entry| &mut entry.attempts);
         attempts
-            .filter(|it| it.command == command)
-            .for_each(|it| it.folder.clone_from(&folder));
+            .filter(|attempt| attempt.command == command)
+            .for_each(|attempt| attempt.folder.clone_from(&folder));
     }
 
     fn row(&self, index: usize) -> Row {
@@ -496,8 +516,13 @@ impl<'a> Card<'a> {
         let awaits_fault_free = self
             .entries
             .iter()
-            .any(|it| it.row.is_fault_free && it.row.is_pending && it.row.runs == 0);
-        let has_findings = |index: &usize| self.entries[*index].attempts.iter().any(|it| !it.findings.is_empty());
+            .any(|entry| entry.row.is_fault_free && entry.row.is_pending && entry.row.runs == 0);
+        let has_findings = |index: &usize| {
+            self.entries[*index]
+                .attempts
+                .iter()
+                .any(|attempt| !attempt.findings.is_empty())
+        };
         let (later, now): (BTreeSet<usize>, _) = self
             .news
             .iter()
@@ -517,7 +542,7 @@ impl<'a> Card<'a> {
         card.rows = (0..self.entries.len()).map(|index| self.row(index)).collect();
         self.diagnose(&mut card);
         card.causes
-            .retain(|it| it.kind != CauseKind::Advice && self.causes.insert(it.name.clone()));
+            .retain(|cause| cause.kind != CauseKind::Advice && self.causes.insert(cause.name.clone()));
         card.causes
     }
 
@@ -540,17 +565,17 @@ impl<'a> Card<'a> {
 
     /// Returns `true` if a row, or a run of several rows, would fail if its finding were confirmed.
     pub fn has_open_failure(&self, plan: &Plan, unconfirmed: &[Unconfirmed]) -> bool {
-        let fails = |it: &Unconfirmed| {
-            it.is_of_group
-                && it.kind.severity >= self.fails_from
-                && !self.options.baseline.knows_in_search(plan, &it.kind)
+        let fails = |doubt: &Unconfirmed| {
+            doubt.is_of_group
+                && doubt.kind.severity >= self.fails_from
+                && !self.options.baseline.knows_in_search(plan, &doubt.kind)
         };
         unconfirmed.iter().any(fails)
             || self.entries.iter().enumerate().any(|(index, entry)| {
                 let mut open = entry
                     .attempts
                     .iter()
-                    .flat_map(|it| it.open_failures(self.charges(index)));
+                    .flat_map(|attempt| attempt.open_failures(self.charges(index)));
                 open.any(|kind| self.is_new(plan, &entry.row, kind))
             })
     }

@@ -20,14 +20,15 @@ impl Card<'_> {
             .options
             .selected
             .as_ref()
-            .is_some_and(|names| names.iter().all(|it| it != "all"));
+            .is_some_and(|names| names.iter().all(|name| name != "all"));
         if has_names || fault_free.protocols.is_empty() || !fault_free.unread.is_empty() {
             return;
         }
         self.waiting.retain(|(index, plan)| {
             let entry = &mut self.entries[*index];
-            let is_unused =
-                |(needed, _): &(&[WriteProtocol], &str)| needed.iter().all(|it| !fault_free.protocols.contains(it));
+            let is_unused = |(needed, _): &(&[WriteProtocol], &str)| {
+                needed.iter().all(|protocol| !fault_free.protocols.contains(protocol))
+            };
             let Some((_, names)) = needed_protocols(plan).filter(is_unused).filter(|_| entry.row.runs == 0) else {
                 return true;
             };

@@ -51,7 +51,10 @@ impl Charges<'_> {
 /// Says why a fault that was injected had no effect.
 fn explain_idle(fault: &ScheduledFault) -> String {
     let requests = fault.failing_requests();
-    let why = match (fault.fault.family(), requests.map(|it| it.answer.http_status())) {
+    let why = match (
+        fault.fault.family(),
+        requests.map(|requests| requests.answer.http_status()),
+    ) {
         _ if fault.step_fault().is_some() => return "not reached".into(),
         _ if fault.write_fault().is_some() => "the target sent no write that the fault could catch",
         (_, Some(Some(_))) => "the target sent no such request of HTTP/1",
@@ -75,7 +78,11 @@ impl Attempt {
         let counts = |found: &&Finding| !found.kind.brief || fails_from == Severity::Hazard;
         if run.is_untested
             && seen.failure.is_none()
-            && !seen.findings.iter().chain(&run.unconfirmed).any(|it| counts(&it))
+            && !seen
+                .findings
+                .iter()
+                .chain(&run.unconfirmed)
+                .any(|finding| counts(&finding))
         {
             return Err(run.why_unknown.clone());
         }
@@ -103,9 +110,12 @@ impl Attempt {
     /// Removes the findings that had ended before the first fault of `run`, and returns them as a run of their own.
     pub fn split_off_early(&mut self, run: &FinishedRun) -> Option<Attempt> {
         let is_early = |kind: &FindingKind| run.before_faults.contains(kind);
-        let findings: Vec<_> = self.findings.extract_if(.., |it| is_early(&it.kind)).collect();
+        let findings: Vec<_> = self
+            .findings
+            .extract_if(.., |finding| is_early(&finding.kind))
+            .collect();
         let early = (!findings.is_empty()).then(|| Attempt {
-            kinds: findings.iter().map(|it| it.kind.clone()).collect(),
+            kinds: findings.iter().map(|finding| finding.kind.clone()).collect(),
             findings,
             unconfirmed: Vec::new(),
             remarks: Vec::new(),
@@ -131,14 +141,22 @@ impl Attempt {
 
     /// Returns the standing of the run, and its reason.
     pub fn judge(&self, charges: Charges) -> (Standing, String) {
-        let (own, fault_free): (Vec<_>, Vec<_>) = self.findings.iter().partition(|it| charges.includes(&it.kind));
-        let masking = fault_free.iter().find(|it| it.kind.severity >= charges.fails_from);
-        let unconfirmed = self.unconfirmed.iter().filter(|it| charges.includes(&it.kind));
-        let proven = own.first().map(|it| it.kind.severity);
+        let (own, fault_free): (Vec<_>, Vec<_>) = self
+            .findings
+            .iter()
+            .partition(|finding| charges.includes(&finding.kind));
+        let masking = fault_free
+            .iter()
+            .find(|finding| finding.kind.severity >= charges.fails_from);
+        let unconfirmed = self
+            .unconfirmed
+            .iter()
+            .filter(|finding| charges.includes(&finding.kind));
+        let proven = own.first().map(|finding| finding.kind.severity);
         if let Some(worst) = unconfirmed
             .rev()
-            .max_by_key(|it| it.kind.severity)
-            .filter(|it| Some(it.kind.severity) > proven)
+            .max_by_key(|finding| finding.kind.severity)
+            .filter(|finding| Some(finding.kind.severity) > proven)
         {
             let standing = match worst.kind.severity {
                 Severity::Violation => Standing::UnconfirmedViolation,
@@ -182,7 +200,12 @@ impl Attempt {
         let figure = |names: &[&str]| names.iter().find_map(|name| run.figures.get(*name).copied());
         row.runs += 1;
         row.seconds += run.duration.as_secs_f64();
-        if self.doubt.is_some() && self.findings.iter().all(|it| it.kind.severity != Severity::Violation) {
+        if self.doubt.is_some()
+            && self
+                .findings
+                .iter()
+                .all(|finding| finding.kind.severity != Severity::Violation)
+        {
             return;
         }
         row.failovers.extend(figure(&["failover max"]));
@@ -200,7 +223,7 @@ impl Attempt {
         row.double_work_lasts |= figure(&[lasting]).is_some();
         row.margin = row.margin.into_iter().chain(figure(&["margin"])).reduce(f64::min);
         let lost = figure(&["lost rows", "lost updates"]);
-        row.lost_writes = row.lost_writes.max(lost.map(|it| it as u64));
+        row.lost_writes = row.lost_writes.max(lost.map(|count| count as u64));
     }
 }
 

@@ -69,7 +69,7 @@ impl<'a> Scoring<'a> {
         runs.harness.report(Progress::ScorecardStarted {
             runs: self.card.waiting_plans().len(),
             time: self.estimate(hosts, runs),
-            speed: hosts.accelerator.pacing.map_or(1, |it| it.top),
+            speed: hosts.accelerator.pacing.map_or(1, |pacing| pacing.top),
         });
     }
 
@@ -98,11 +98,11 @@ impl<'a> Scoring<'a> {
         self.active_rows -= members.len();
         // Each row finds out on its own whether it can start.
         let mut confirmed = output.or_else(|refusal| pool.refuse(refusal, true))?;
-        let parts = confirmed.as_mut().map(|it| std::mem::take(&mut it.parts));
+        let parts = confirmed.as_mut().map(|confirmed| std::mem::take(&mut confirmed.parts));
         self.card
             .record_group(members, parts.unwrap_or_default(), &pool.hosts.setting);
         self.report_news(pool.runs);
-        if let Some(mut confirmed) = confirmed.filter(|it| it.run.observation.failure.is_none()) {
+        if let Some(mut confirmed) = confirmed.filter(|confirmed| confirmed.run.observation.failure.is_none()) {
             confirmed.ignore_idle_kinds(true);
             self.has_goal |= pool.record(plan, confirmed)?.0;
         }
@@ -119,7 +119,7 @@ impl<'a> Scoring<'a> {
         confirmed.ignore_idle_kinds(true);
         let needs_folder = self.card.record(index, plan, &confirmed.run, &pool.hosts.setting);
         confirmed.is_needed = needs_folder;
-        let mut kinds = confirmed.run.observation.findings.iter().map(|it| &it.kind);
+        let mut kinds = confirmed.run.observation.findings.iter().map(|finding| &finding.kind);
         let repeats_goal = self.has_goal && kinds.any(pool.budget.stops_at);
         let (must_end, folder) = pool.record(plan, confirmed)?;
         if needs_folder {
@@ -194,7 +194,7 @@ impl Supplier for Scoring<'_> {
             }
             pool.refuse(refusal, is_avoided)
         })?;
-        confirmed.map_or(Ok(false), |it| self.receive_row(pool, &plan, index, it))
+        confirmed.map_or(Ok(false), |confirmed| self.receive_row(pool, &plan, index, confirmed))
     }
 
     fn report_progress(&self, pool: &Pool) {

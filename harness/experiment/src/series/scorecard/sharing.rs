@@ -52,7 +52,7 @@ impl Family {
             restarts: plan
                 .script
                 .iter()
-                .any(|it| matches!(it.fault, FaultKind::Kill | FaultKind::Terminate)),
+                .any(|fault| matches!(fault.fault, FaultKind::Kill | FaultKind::Terminate)),
         }
     }
 
@@ -68,14 +68,14 @@ impl Card<'_> {
         let is_plain = entry.case.as_ref().is_some_and(|case| {
             !case.needs_own_run
                 && case.scenario.excuse.is_none()
-                && !WriteFault::ALL.iter().any(|it| case.scenario.injects(*it))
+                && !WriteFault::ALL.iter().any(|fault| case.scenario.injects(*fault))
         });
         let relatives = self
             .entries
             .iter()
-            .filter(|it| it.family == entry.family)
-            .flat_map(|it| &it.attempts);
-        let is_promising = match relatives.map(|it| it.judge(self.charges(index)).0).max() {
+            .filter(|other| other.family == entry.family)
+            .flat_map(|entry| &entry.attempts);
+        let is_promising = match relatives.map(|attempt| attempt.judge(self.charges(index)).0).max() {
             Some(worst) => worst <= Standing::Survived,
             None => self.local_start.is_none(),
         };

@@ -77,18 +77,21 @@ impl Card<'_> {
         let is_awaited =
             |Entry { row, .. }: &Entry| row.is_pending && row.runs == 0 && !(row.is_fault_free && has_leaders);
         let awaits_learning_scenario =
-            (0..self.entries.len()).any(|it| self.teaches(it) && is_awaited(&self.entries[it]));
+            (0..self.entries.len()).any(|index| self.teaches(index) && is_awaited(&self.entries[index]));
         let Some(steps) = self.steps.as_ref().filter(|_| !awaits_learning_scenario) else {
             return;
         };
         let mut entries = Vec::new();
         let mut skipped = Vec::new();
         let all = trials(&steps.learned);
-        let queued: Vec<_> = self.entries.iter().filter_map(|it| it.trial.as_ref()).collect();
+        let queued: Vec<_> = self.entries.iter().filter_map(|entry| entry.trial.as_ref()).collect();
         // These trials stand for the rows that crash, freeze and redeploy a worker.
-        let budget = steps.budget + all.iter().filter(|it| it.fault.then.is_some()).count();
-        for trial in all.into_iter().filter(|it| !queued.contains(&it)) {
-            let control = self.entries.iter().position(|it| it.row.scenario == trial.control());
+        let budget = steps.budget + all.iter().filter(|trial| trial.fault.then.is_some()).count();
+        for trial in all.into_iter().filter(|trial| !queued.contains(&trial)) {
+            let control = self
+                .entries
+                .iter()
+                .position(|entry| entry.row.scenario == trial.control());
             let entry = match control.map(|index| self.row(index)) {
                 // Harm that needs no disturbance would be charged to each step.
                 Some(row) if row.seen() == RowResult::Violation => Err(format!("{} fails already", row.scenario)),
@@ -105,7 +108,7 @@ impl Card<'_> {
             .for_each(|steps| steps.skipped.clone_from(&skipped));
         if entries.len() > FIRST_ROWS {
             // A long hold that starts last would end long after all others.
-            entries[FIRST_ROWS..].sort_by_key(|entry| entry.trial.as_ref().is_some_and(|it| !it.fault.long));
+            entries[FIRST_ROWS..].sort_by_key(|entry| entry.trial.as_ref().is_some_and(|trial| !trial.fault.long));
         }
         for entry in entries {
             self.entries.push(entry);
@@ -151,13 +154,13 @@ impl Card<'_> {
         grid.unread = self
             .steps
             .iter()
-            .flat_map(|it| it.learned.unread.iter().cloned())
+            .flat_map(|steps| steps.learned.unread.iter().cloned())
             .collect();
-        let has_findings = grid.trials.iter().any(|it| it.result > RowResult::Survived);
-        let has_survived = grid.trials.iter().any(|it| it.result == RowResult::Survived);
+        let has_findings = grid.trials.iter().any(|trial| trial.result > RowResult::Survived);
+        let has_survived = grid.trials.iter().any(|trial| trial.result == RowResult::Survived);
         total.scenario = STEPS.into();
         total.summary = grid.summary();
-        total.incident = self.steps.iter().map(|it| it.incident.as_str()).collect();
+        total.incident = self.steps.iter().map(|steps| steps.incident.as_str()).collect();
         let mut names = self.options.selected.iter().flatten();
         let is_named = names.any(|name| name.split('/').next() == Some(STEPS));
         let hidden = self.hidden_steps();

@@ -88,7 +88,7 @@ fn run(plan: &Plan, shows: Shows) -> FinishedRun {
             run = self::run(plan, Shows::Unconfirmed);
             run.observation.findings = self::run(plan, Shows::Violation("restart")).observation.findings;
             let all = run.unconfirmed.iter_mut().chain(&mut run.observation.findings);
-            all.for_each(|it| it.kind.severity = Severity::Hazard);
+            all.for_each(|finding| finding.kind.severity = Severity::Hazard);
         }
     }
     run
@@ -283,7 +283,7 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
     let of_one_leader = Scenarios::default()
         .0
         .iter()
-        .filter(|it| !it.is_foreign(&setting.stage) && !it.deep && it.name != "steps")
+        .filter(|scenario| !scenario.is_foreign(&setting.stage) && !scenario.deep && scenario.name != "steps")
         .count();
     assert_eq!(names(Some("all")).unwrap().len(), of_one_leader - 2);
     assert!(names(Some("dns")).unwrap_err().message().contains("list scenarios"));
@@ -452,13 +452,13 @@ fn a_receiver_of_the_work_is_no_lock_server() {
         .stage;
         let cases = Scenario::built_in()
             .into_iter()
-            .flat_map(|it| it.cases(&stage).unwrap_or_default());
+            .flat_map(|scenario| scenario.cases(&stage).unwrap_or_default());
         cases
-            .filter(|it| it.mistaken_receiver(&stage).is_some())
-            .map(|it| it.name)
+            .filter(|case| case.mistaken_receiver(&stage).is_some())
+            .map(|case| case.name)
             .collect::<Vec<_>>()
     };
-    let expected = ["restarts", "is-down", "freezes", "forgets"].map(|it| format!("lock-server-{it}/effects"));
+    let expected = ["restarts", "is-down", "freezes", "forgets"].map(|event| format!("lock-server-{event}/effects"));
     assert_eq!(mistaken("cat pages"), expected);
     assert!(mistaken("psql -f rows").is_empty());
 }
@@ -470,8 +470,14 @@ fn errors_of_http_do_not_apply_to_redis() {
          [deploy.candidate]\ncommand = 'sh'\nobserve = { work = 'tick' }",
     );
     let scenarios = Scenarios::default();
-    let cases = scenarios.0.iter().flat_map(|it| it.cases(&setting.stage)).flatten();
-    let lacking = cases.filter(|it| it.lacks_http(&setting.stage)).map(|it| it.name);
+    let cases = scenarios
+        .0
+        .iter()
+        .flat_map(|scenario| scenario.cases(&setting.stage))
+        .flatten();
+    let lacking = cases
+        .filter(|case| case.lacks_http(&setting.stage))
+        .map(|case| case.name);
     assert_eq!(lacking.collect::<Vec<_>>(), ["lock-server-returns-errors"]);
 }
 

@@ -130,7 +130,9 @@ impl Exploration {
             let longer = setting.with_script(script);
             // A smaller cluster may lack the hosts of a fault.
             if longer.script.len() == plan.script.len() || header_and_nemesis(&longer, slot.system).is_err() {
-                selection.into_iter().for_each(|it| self.product.note(it, Some(0)));
+                selection
+                    .into_iter()
+                    .for_each(|selection| self.product.note(selection, Some(0)));
                 continue;
             }
             plan = longer;
@@ -153,7 +155,10 @@ impl Exploration {
         }
         let Some(run) = run else { return };
         for fault in &run.observation.script {
-            let had_effect = fault.injected.as_ref().map(|it| run.effective_faults.contains(&it.id));
+            let had_effect = fault
+                .injected
+                .as_ref()
+                .map(|injection| run.effective_faults.contains(&injection.id));
             had_effect
                 .into_iter()
                 .for_each(|had_effect| self.mechanisms.note(fault, had_effect));

@@ -72,13 +72,13 @@ impl Supplier for Exploring<'_> {
     fn estimate(&self, hosts: &Hosts, runs: &RunExecutor) -> Nanos {
         self.scoring
             .as_ref()
-            .map(|it| it.estimate(hosts, runs))
+            .map(|scoring| scoring.estimate(hosts, runs))
             .unwrap_or_default()
     }
 
     fn peek(&mut self, pool: &Pool) -> Option<(Nanos, Duration)> {
         let has_time = pool.hosts.timetable.allows(self.proposals.shortest_faults_phase);
-        let row = self.scoring.as_mut().and_then(|it| it.peek(pool));
+        let row = self.scoring.as_mut().and_then(|scoring| scoring.peek(pool));
         let interval = row
             .map(|(_, interval)| interval)
             .or(has_time.then_some(LOAD_INTERVAL))?;
@@ -86,7 +86,7 @@ impl Supplier for Exploring<'_> {
     }
 
     fn take(&mut self, pool: &mut Pool) -> Result<Job, Error> {
-        if let Some(scoring) = self.scoring.as_mut().filter(|it| it.has_next()) {
+        if let Some(scoring) = self.scoring.as_mut().filter(|scoring| scoring.has_next()) {
             return scoring.take(pool);
         }
         let (mut plan, selections) = self.proposals.next(pool.search, &pool.hosts.timetable)?;
@@ -107,7 +107,7 @@ impl Supplier for Exploring<'_> {
         })?;
         self.proposals
             .exploration
-            .note(selections, confirmed.as_ref().map(|it| &it.run));
+            .note(selections, confirmed.as_ref().map(|confirmed| &confirmed.run));
         let Some(mut confirmed) = confirmed else {
             return Ok(false);
         };
@@ -117,6 +117,6 @@ impl Supplier for Exploring<'_> {
     }
 
     fn report_progress(&self, pool: &Pool) {
-        self.scoring.iter().for_each(|it| it.report_progress(pool));
+        self.scoring.iter().for_each(|scoring| scoring.report_progress(pool));
     }
 }

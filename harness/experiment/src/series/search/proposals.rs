@@ -288,10 +288,12 @@ mod tests {
             let mut plan = Plan::new("etcd", Environment::Local);
             plan.options.insert("writers".into(), writers.into());
             let scripts: Vec<_> = plans(&plan, &[], None).into_iter().map(|plan| plan.script).collect();
-            let episodes = scripts.iter().flat_map(|it| it.chunk_by(|a, b| a.episode == b.episode));
+            let episodes = scripts
+                .iter()
+                .flat_map(|script| script.chunk_by(|a, b| a.episode == b.episode));
             let crashes = episodes
                 .clone()
-                .filter(|it| it[0].fault == FaultKind::Kill && it.len() == 1);
+                .filter(|episode| episode[0].fault == FaultKind::Kill && episode.len() == 1);
             crashes.count() as f64 / episodes.count() as f64
         };
         assert!(share("0") < 0.3 && share("100") > 0.5, "{:?}", ["0", "100"].map(share));
@@ -385,7 +387,11 @@ mod tests {
             distinct(&plans, |plan| plan.options.get("ttl").cloned()),
             [None, Some("1s".into())]
         );
-        let waits_for_vote = |plan: &&Plan| plan.trigger_conditions().iter().any(|it| it.to_string() == "vote");
+        let waits_for_vote = |plan: &&Plan| {
+            plan.trigger_conditions()
+                .iter()
+                .any(|condition| condition.to_string() == "vote")
+        };
         let plan = plans.iter().find(waits_for_vote).unwrap();
         let registry = crate::Registry::new();
         let plan = plan;

@@ -143,10 +143,10 @@ fn explore_hosts<'a>(
     exploring
         .scoring
         .iter()
-        .for_each(|it| it.announce(&hosts, &series.runs));
+        .for_each(|scoring| scoring.announce(&hosts, &series.runs));
     series.announce_end(&hosts, shrink_time.filter(|_| options.shrinks));
     let Explored { outcome, cases, leads } = series.execute(Some((&mut hosts, &mut exploring)), sought)?;
-    let card = exploring.scoring.map(|it| it.card);
+    let card = exploring.scoring.map(|scoring| scoring.card);
     let proposals = exploring.proposals;
     let mut conclusion = Conclusion::new(series, wanted, outcome, card, hosts.unconfirmed);
     if wanted.selected.is_some() {

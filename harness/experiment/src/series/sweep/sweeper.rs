@@ -221,7 +221,7 @@ impl<'a> Sweeper<'a> {
         outcome.covered = outcome
             .points
             .iter()
-            .filter(|it| it.status == PointStatus::Covered)
+            .filter(|point| point.status == PointStatus::Covered)
             .count();
         outcome.seconds = self.began.elapsed().as_secs_f64();
         outcome.interrupted = self.runs.was_interrupted();
@@ -322,7 +322,8 @@ pub fn exit_code_of(outcome: &SweepOutcome, options: &SweepOptions) -> u8 {
     let judged = outcome.points.iter().filter(has_result).count();
     let all = outcome.points.len();
     let is_unknown = options.fail_on.lacks_verdicts(judged as u64, all as u64);
-    let results = exit_code::results_of_series(outcome.findings.iter().map(|it| it.kind.severity), is_unknown);
+    let results =
+        exit_code::results_of_series(outcome.findings.iter().map(|finding| finding.kind.severity), is_unknown);
     options
         .fail_on
         .exit_code_of_work(&results, outcome.interrupted, outcome.first_failure.is_some())

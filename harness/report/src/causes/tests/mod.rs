@@ -175,10 +175,12 @@ fn causes(stories: impl IntoIterator<Item = Story>) -> Vec<Diagnosis> {
 /// Returns the causes with their rows, and then the possible ones with a question mark.
 fn by_row(stories: impl IntoIterator<Item = Story>) -> String {
     let Explanation { causes, doubts, .. } = explain(stories);
-    let causes = causes.iter().map(|it| format!("{}: {}", it.rows.concat(), it.name));
+    let causes = causes
+        .iter()
+        .map(|cause| format!("{}: {}", cause.rows.concat(), cause.name));
     let doubts = doubts
         .iter()
-        .map(|it| format!("{}: {}?", it.rows.concat(), it.names.join(" ")));
+        .map(|doubt| format!("{}: {}?", doubt.rows.concat(), doubt.names.join(" ")));
     causes.chain(doubts).collect::<Vec<_>>().join("; ")
 }
 
@@ -219,7 +221,7 @@ fn a_leader_whose_work_stops_in_time_must_only_step_down() {
 fn the_catalogue_is_complete() {
     let clue = Clue::new(Fact::Vacant, "c1".parse().unwrap());
     for cause in &CATALOGUE.causes {
-        let neutral = cause.without_lock.iter().map(|it| &it.remedy);
+        let neutral = cause.without_lock.iter().map(|neutral| &neutral.remedy);
         assert!(neutral.clone().all(|remedy| !remedy.contains(" lock")));
         let general = cause.settings.values().chain([&cause.remedy]).chain(neutral);
         let general = general.map(|text| Terms::default().fill(text, None));
@@ -483,7 +485,7 @@ fn a_job_that_two_hosts_start_at_once_is_a_race_only_if_it_is_an_exception() {
         (story, repeated.start)
     };
     let found = |(mut story, first): (Story, u32)| {
-        let before = story.events.iter().filter(|it| it.0 < f64::from(first)).count();
+        let before = story.events.iter().filter(|event| event.0 < f64::from(first)).count();
         story.anomalies[0].evidence.push(before as u64);
         by_row([story])
     };

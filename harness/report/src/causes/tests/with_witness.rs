@@ -167,9 +167,9 @@ fn a_job_whose_lock_was_granted_twice_has_a_short_lock() {
 fn work_without_an_election_needs_a_host_that_never_had_the_lock() {
     let works = |story: Story| {
         let story = story.watched().leads("c1", 5.0, 30.0).holds("c1", 5.0, 29.0);
-        let story = [10.0, 20.0]
-            .into_iter()
-            .fold(story, |it, time| it.says(time, "c2", "worked", json!({"line": ""})));
+        let story = [10.0, 20.0].into_iter().fold(story, |story, time| {
+            story.says(time, "c2", "worked", json!({"line": ""}))
+        });
         story.shows(Guarantee::ExclusiveWork, &["c2", "c1"], 10.0, 20.0)
     };
     assert_eq!(named([works(story())]), "works-without-lock");

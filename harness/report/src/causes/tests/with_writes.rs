@@ -17,7 +17,7 @@ impl Story {
     /// Adds an anomaly of the order whose evidence are the writes at 8 s and at 11 s.
     fn misordered(self, severity: Severity) -> Story {
         let mut story = self.shows(Guarantee::OrderedEffects, &["c1", "c2"], 8.0, 11.0);
-        let evidence = [8.0, 11.0].map(|time| story.events.iter().filter(|it| it.0 < time).count() as u64);
+        let evidence = [8.0, 11.0].map(|time| story.events.iter().filter(|event| event.0 < time).count() as u64);
         story.anomalies[0].evidence = evidence.into();
         story.anomalies[0].severity = severity;
         story

@@ -154,7 +154,7 @@ impl Calendar {
     }
 
     fn has_job(&self) -> bool {
-        self.log.ticks.get(self.goal).is_some_and(|it| !it.jobs.is_empty())
+        self.log.ticks.get(self.goal).is_some_and(|tick| !tick.jobs.is_empty())
     }
 
     /// Returns the date at which a passage ends, or `None` if the schedule has no further tick.
@@ -177,7 +177,9 @@ impl Calendar {
             Passage::Episode(number) => placement::lead(&self.plan, number),
             _ => Nanos::ZERO,
         };
-        let next = self.ticks.partition_point(|it| it.due <= now + self.uncounted + lead);
+        let next = self
+            .ticks
+            .partition_point(|tick| tick.due <= now + self.uncounted + lead);
         self.goal = next.max(self.goal + 1);
         self.passage = Some(passage);
         self.moved = Some(now);
@@ -202,13 +204,19 @@ impl Calendar {
         }
         self.passage = None;
         match passage {
-            Passage::FirstTick if self.log.ticks.iter().all(|it| it.jobs.is_empty()) => {
+            Passage::FirstTick if self.log.ticks.iter().all(|tick| tick.jobs.is_empty()) => {
                 return Err(format!(
                     "no job ran within {} after the tick {} in {}: schedule and time-zone must be those of the \
                      program, which may need the variable TZ",
                     self.timeout + SLACK,
                     self.ticks[0].name,
-                    match self.plan.deploy.schedule.as_ref().is_some_and(|it| it.contains("TZ=")) {
+                    match self
+                        .plan
+                        .deploy
+                        .schedule
+                        .as_ref()
+                        .is_some_and(|schedule| schedule.contains("TZ="))
+                    {
                         true => "the zone of the schedule",
                         false => self.plan.deploy.time_zone.as_deref().unwrap_or("UTC"),
                     }
@@ -328,7 +336,10 @@ impl Loop<'_> {
             RunPhase::Recovery => self.phase_end(),
             _ => now,
         };
-        let Some(calendar) = self.active_calendar().filter(|it| it.may_skip() && it.moved.is_some()) else {
+        let Some(calendar) = self
+            .active_calendar()
+            .filter(|calendar| calendar.may_skip() && calendar.moved.is_some())
+        else {
             return;
         };
         if let Some(Restart::Wanted(step)) = calendar.restart {

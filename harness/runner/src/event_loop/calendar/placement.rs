@@ -11,19 +11,20 @@ pub(super) fn episode_of(fault: &ScheduledFault) -> u32 {
 }
 
 fn faults(plan: &Plan, episode: u32) -> impl Iterator<Item = &ScheduledFault> {
-    plan.script.iter().filter(move |it| episode_of(it) == episode)
+    plan.script.iter().filter(move |fault| episode_of(fault) == episode)
 }
 
 /// Returns `true` if an episode needs a second tick. A scheduler that sleeps until its tick reads a wrong clock only
 /// when it plans the next one.
 pub(super) fn has_two_ticks(plan: &Plan, episode: u32) -> bool {
-    episode > 0 && plan.shape().skips_waits() && faults(plan, episode).all(|it| it.fault == FaultKind::Clock)
+    episode > 0 && plan.shape().skips_waits() && faults(plan, episode).all(|fault| fault.fault == FaultKind::Clock)
 }
 
 /// Returns the time from the start of an episode to its tick.
 pub(super) fn lead(plan: &Plan, episode: u32) -> Nanos {
-    let needs_job = |it: &&ScheduledFault| it.when.is_some() || it.write_fault().is_some() || it.step.is_some();
-    let last = faults(plan, episode).max_by_key(|it| it.at);
+    let needs_job =
+        |fault: &&ScheduledFault| fault.when.is_some() || fault.write_fault().is_some() || fault.step.is_some();
+    let last = faults(plan, episode).max_by_key(|fault| fault.at);
     plan.deploy
         .tick_at
         .unwrap_or(match (faults(plan, episode).find(needs_job), last) {

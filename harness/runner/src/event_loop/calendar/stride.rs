@@ -46,7 +46,11 @@ impl Stride {
     pub fn new(plan: &Plan, ticks: &[Tick]) -> Stride {
         let offsets = plan.script.iter().filter_map(|fault| Some(fault.clock?.offset.0));
         let offsets: BTreeSet<_> = offsets.chain([0]).collect();
-        let on_each_clock = |date: Nanos| offsets.iter().map(move |it| Nanos(date.0.saturating_add_signed(-it)));
+        let on_each_clock = |date: Nanos| {
+            offsets
+                .iter()
+                .map(move |offset| Nanos(date.0.saturating_add_signed(-offset)))
+        };
         Stride {
             shape: plan.shape(),
             timeout: plan.deploy.failure_timeout.unwrap_or_default(),

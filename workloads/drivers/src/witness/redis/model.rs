@@ -208,7 +208,7 @@ impl Key {
             .lock
             .as_ref()
             .and_then(|lock| lock.content.expiry)
-            .filter(|it| *it < now)
+            .filter(|expiry| *expiry < now)
         {
             self.is_doubtful |= now - expiry <= TOLERANCE;
             self.lapse(now, now);
@@ -256,7 +256,7 @@ impl Key {
         let others = self
             .askers
             .iter()
-            .filter(move |(host, _)| lock.is_some_and(|it| it.holder != Some(**host)));
+            .filter(move |(host, _)| lock.is_some_and(|lock| lock.holder != Some(**host)));
         others.map(|(host, demand)| LockDemand {
             key: self.label.clone(),
             by: Some(*host),

@@ -36,7 +36,8 @@ fn run(script: &str, prefix: Option<&str>) -> (Vec<LockEvent>, Model) {
 
 fn events(script: &str) -> Vec<String> {
     let describe = |event: LockEvent| {
-        let [holder, sender] = [event.holder, event.sender].map(|host| host.map_or("?".into(), |it| it.to_string()));
+        let [holder, sender] =
+            [event.holder, event.sender].map(|host| host.map_or("?".into(), |host| host.to_string()));
         let ttl = event
             .ttl
             .map(|ttl| format!(" {}", ttl.0 / 1_000_000))
@@ -129,7 +130,7 @@ fn only_a_refused_attempt_on_the_present_lock_blocks_a_host() {
         let (_, model) = run(script, None);
         let demands = model.keys.values().flat_map(model::Key::demands);
         demands
-            .map(|it| format!("{:?} {}", it.demand, it.by.unwrap()))
+            .map(|demand| format!("{:?} {}", demand.demand, demand.by.unwrap()))
             .collect::<String>()
     };
     for (steps, expected) in [
@@ -163,7 +164,7 @@ fn a_renewal_says_whether_the_value_has_changed() {
         ("hset k id 1; 0 lua pexpire k 900", "pexpire k 900", "id", false),
     ] {
         let script = format!("0 c1 EVAL s; 0 lua {first}; 0 c1 EVAL s; 0 lua {second}; 50 = {value} 900");
-        let flags: Vec<_> = run(&script, None).0.iter().map(|it| it.rewritten).collect();
+        let flags: Vec<_> = run(&script, None).0.iter().map(|event| event.rewritten).collect();
         assert_eq!(flags, [false, expected], "{script}");
     }
 }

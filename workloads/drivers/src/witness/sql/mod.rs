@@ -378,7 +378,7 @@ impl<S: Sql> Listing for Database<S> {
     async fn list(&mut self) -> Result<Vec<Lock>, Failure> {
         let began = Instant::now();
         let searched = self.searched;
-        let older: Vec<_> = self.tables.iter().map(|it| it.path.clone()).collect();
+        let older: Vec<_> = self.tables.iter().map(|table| table.path.clone()).collect();
         if self.rounds.is_multiple_of(TABLE_ROUNDS) {
             self.searched = Instant::now();
             self.tables = self.find_tables().await?;

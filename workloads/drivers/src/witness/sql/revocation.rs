@@ -58,9 +58,9 @@ impl<S: Sql> Database<S> {
                 tables.join(" and ")
             )));
         }
-        let table = self.tables.iter().find(|it| tables.contains(&it.path));
+        let table = self.tables.iter().find(|table| tables.contains(&table.path));
         let (query, label) = table
-            .map(|it| (it.query.clone(), it.label.clone()))
+            .map(|table| (table.query.clone(), table.label.clone()))
             .ok_or_else(|| refused(CHANGED))?;
         // The holder can write its row again at once, so only the transaction is sure to see the end.
         self.rows("BEGIN").await?;
@@ -128,7 +128,7 @@ mod tests {
             source.read().await.unwrap();
             source.end("a").await.unwrap();
             let events = source.read().await.unwrap();
-            assert_eq!(events.iter().map(|it| it.change).collect::<Vec<_>>(), expected);
+            assert_eq!(events.iter().map(|event| event.change).collect::<Vec<_>>(), expected);
         }
     }
 }

@@ -49,7 +49,7 @@ impl Zones {
                     _ => (seen.offset, seen.is_renewed),
                 },
                 _ if is_now => (Some(zone), false),
-                seen => (seen.and_then(|it| it.offset).or(utc), false),
+                seen => (seen.and_then(|seen| seen.offset).or(utc), false),
             };
             self.0.insert(
                 key.into(),
@@ -80,7 +80,7 @@ mod tests {
         let mut zones = Zones::default();
         let read = |(index, [now, start, expiry]): (usize, &[i64; 3])| {
             let row = [0, 0, expiry + offset - now, start + offset - now, *start, *expiry];
-            let rows = zones.correct(&[row.map(|it| Some(it.to_string())).into()], index == 0);
+            let rows = zones.correct(&[row.map(|cell| Some(cell.to_string())).into()], index == 0);
             rows.first()
                 .map_or("free", |row| column(row, 2).unwrap_or("held"))
                 .to_string()

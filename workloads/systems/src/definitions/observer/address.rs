@@ -31,21 +31,21 @@ pub(super) struct Assigned {
 }
 
 fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|it| it.ip().into());
-    v4.or(address.as_sockaddr_in6().map(|it| it.ip().into()))
+    let v4 = address.as_sockaddr_in().map(|address| address.ip().into());
+    v4.or(address.as_sockaddr_in6().map(|address| address.ip().into()))
 }
 
 /// Returns the addresses of this host, in the order of the kernel.
 pub(super) fn assigned() -> Result<Vec<Assigned>, String> {
     let all = getifaddrs().map_err(|error| format!("failed to list the addresses: {error}"))?;
     let assigned = all
-        .filter(|it| it.flags.contains(InterfaceFlags::IFF_UP))
-        .filter_map(|it| {
+        .filter(|interface| interface.flags.contains(InterfaceFlags::IFF_UP))
+        .filter_map(|interface| {
             let is_full = |mask| mask == Ipv4Addr::BROADCAST || mask == Ipv6Addr::from_bits(u128::MAX);
             Some(Assigned {
-                ip: ip_of(it.address.as_ref()?).filter(|ip| !ip.is_loopback())?,
-                is_alone: it.netmask.as_ref().and_then(ip_of).is_some_and(is_full),
-                interface: it.interface_name,
+                ip: ip_of(interface.address.as_ref()?).filter(|ip| !ip.is_loopback())?,
+                is_alone: interface.netmask.as_ref().and_then(ip_of).is_some_and(is_full),
+                interface: interface.interface_name,
             })
         });
     Ok(assigned.collect())
@@ -53,11 +53,15 @@ pub(super) fn assigned() -> Result<Vec<Assigned>, String> {
 
 /// Returns the addresses that look added: those without a network, and the later IPv4 addresses of an interface.
 fn added(all: &[Assigned], own: IpAddr) -> BTreeSet<IpAddr> {
-    let is_added = |(n, it): &(usize, &Assigned)| {
-        let is_before = |other: &Assigned| other.interface == it.interface && other.ip.is_ipv4();
-        it.ip != own && (it.is_alone || (it.ip.is_ipv4() && all[..*n].iter().any(is_before)))
+    let is_added = |(n, address): &(usize, &Assigned)| {
+        let is_before = |other: &Assigned| other.interface == address.interface && other.ip.is_ipv4();
+        address.ip != own && (address.is_alone || (address.ip.is_ipv4() && all[..*n].iter().any(is_before)))
     };
-    all.iter().enumerate().filter(is_added).map(|(_, it)| it.ip).collect()
+    all.iter()
+        .enumerate()
+        .filter(is_added)
+        .map(|(_, address)| address.ip)
+        .collect()
 }
 
 /// Reports each added address that this host gets or loses, so that `init` can find one that moves.

@@ -88,14 +88,14 @@ async fn select(query: &str, database: Option<&str>, port: u16, settings: &Obser
         let address = format!("{ip}:{port}");
         for login in logins
             .iter()
-            .flat_map(|it| variables.fill(&it.replace("{name}:{port}", &address)))
+            .flat_map(|login| variables.fill(&login.replace("{name}:{port}", &address)))
         {
             match read_rows(&login, query, MAX_ROWS, database.is_none()).await {
                 Ok(rows) => {
                     return Ok(rows
-                        .map_err(|it| it.to_string())?
+                        .map_err(|error| error.to_string())?
                         .iter()
-                        .map(|it| text_of(it))
+                        .map(|row| text_of(row))
                         .collect());
                 }
                 Err(failure) => _ = refusal.get_or_insert(failure.to_string()),

@@ -45,7 +45,7 @@ fn of_family(family: i32) -> Option<Listeners> {
         // The kernel queues each part of its answer before the previous call returns.
         let length = recv(netlink.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)
             .ok()
-            .filter(|it| *it > 0)?;
+            .filter(|length| *length > 0)?;
         let mut rest = &buffer[..length];
         while let Some(size) = rest.first_chunk() {
             let message;

@@ -298,7 +298,7 @@ impl ProgramObserver {
         let own = settings
             .addresses
             .iter()
-            .find(|it| it.server.is_some_and(|(host, _)| host == settings.host));
+            .find(|address| address.server.is_some_and(|(host, _)| host == settings.host));
         if let Some(own) = own.filter(|_| is_first && settings.client.await_servers == Some(true)) {
             wait.log_in(settings.connector(own)?.as_ref()).await?;
         }
@@ -529,7 +529,9 @@ impl Observer for ProgramObserver {
             let Observe { address, port, .. } = self.settings.observe.clone().unwrap_or_default();
             match address {
                 Some(address) => address::watch_as_client(address, port, &self.settings, &self.leadership).await,
-                None if observe.is_some_and(|it| it.survey) => address::survey(&self.settings, &self.leadership).await,
+                None if observe.is_some_and(|observe| observe.survey) => {
+                    address::survey(&self.settings, &self.leadership).await
+                }
                 None => std::future::pending().await,
             }
         };
@@ -586,7 +588,7 @@ impl Observer for ProgramObserver {
                     let check = invariants::check(name, keys, &self.settings).await;
                     check
                         .into_iter()
-                        .for_each(|it| self.writer.write_event(UnsolicitedEvent::Invariant(Box::new(it))));
+                        .for_each(|check| self.writer.write_event(UnsolicitedEvent::Invariant(Box::new(check))));
                 }
                 Outcome::Ok(Answer::Done)
             }

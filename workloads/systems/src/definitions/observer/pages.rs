@@ -81,7 +81,8 @@ impl WatchedPage {
             Err(_) => Vec::new(),
         };
         self.answered = Instant::now();
-        let own = ["{name}", "{ip}"].map(|it| (settings.addresses.expand(it, settings.host), it));
+        let own =
+            ["{name}", "{ip}"].map(|placeholder| (settings.addresses.expand(placeholder, settings.host), placeholder));
         for (place, _) in &current {
             if self.fields.len() < MAX_FIELDS && self.fields.iter().all(|known| known.0 != *place) {
                 self.fields.push((place.clone(), String::new(), 0));

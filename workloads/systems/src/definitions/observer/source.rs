@@ -153,7 +153,7 @@ impl Source {
                 is_success: true,
                 body: address::assigned()?
                     .iter()
-                    .map(|it| it.ip.to_string())
+                    .map(|assigned| assigned.ip.to_string())
                     .collect::<Vec<_>>()
                     .join(" "),
                 ..Page::default()

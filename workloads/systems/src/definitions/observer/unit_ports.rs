@@ -37,13 +37,13 @@ impl UnitPorts<'_> {
         let output = show
             .stdin(Stdio::null())
             .output()
-            .map(|it| it.stdout)
+            .map(|output| output.stdout)
             .unwrap_or_default();
         let folder = |line: &str| Some(Path::new("/sys/fs/cgroup").join(line.strip_prefix('/')?));
         let mut folders: Vec<_> = String::from_utf8_lossy(&output).lines().filter_map(folder).collect();
         let mut ids = BTreeSet::new();
         while let Some(folder) = folders.pop() {
-            ids.extend(folder.metadata().map(|it| it.ino()));
+            ids.extend(folder.metadata().map(|metadata| metadata.ino()));
             let entries = folder.read_dir().into_iter().flatten().flatten();
             folders.extend(entries.map(|entry| entry.path()).filter(|path| path.is_dir()));
         }

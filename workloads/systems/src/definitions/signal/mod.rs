@@ -87,7 +87,7 @@ pub fn check(observe: &Observe, needs_no_signal: bool) -> Result<(), String> {
         &observe.begins,
         &observe.started,
     ];
-    let has_lines = patterns.iter().any(|it| it.is_some());
+    let has_lines = patterns.iter().any(|pattern| pattern.is_some());
     let pages = "url, command or lease";
     let lines = "elected, work or job";
     for (key, is_set, needs, is_met) in [
@@ -147,7 +147,7 @@ pub fn check(observe: &Observe, needs_no_signal: bool) -> Result<(), String> {
     }
     if let Some(address) = observe
         .address
-        .filter(|it| it.is_loopback() || it.is_unspecified() || it.is_multicast())
+        .filter(|address| address.is_loopback() || address.is_unspecified() || address.is_multicast())
     {
         return Err(format!(
             "invalid address {address}: expected the address that moves between the hosts"

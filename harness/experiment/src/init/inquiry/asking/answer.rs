@@ -54,8 +54,10 @@ pub(super) fn missed_step_down<'a>(
     timeline: &Timeline,
     service_recording: ServiceRecording<'a>,
 ) -> Option<&'a Episode> {
-    let is_left_open =
-        |it: &&Episode| timeline.successor(it).is_some_and(|next| next.end > it.end) && timeline.step_down(it) > it.end;
+    let is_left_open = |episode: &&Episode| {
+        timeline.successor(episode).is_some_and(|next| next.end > episode.end)
+            && timeline.step_down(episode) > episode.end
+    };
     service_recording.episodes.iter().find(is_left_open)
 }
 
@@ -75,27 +77,27 @@ pub(super) fn bug_of_election(signal: &Signal, service_recording: ServiceRecordi
             },
         });
     }
-    let is_vacant = |it: &&Episode| {
+    let is_vacant = |episode: &&Episode| {
         let mut reigns = timeline
             .reigns
             .iter()
-            .filter(|own| own.start < it.healed && own.end > it.start)
+            .filter(|own| own.start < episode.healed && own.end > episode.start)
             .peekable();
-        ends_leader(it) && reigns.peek().is_some() && reigns.all(|own| own.host == it.leader)
+        ends_leader(episode) && reigns.peek().is_some() && reigns.all(|own| own.host == episode.leader)
     };
     service_recording
         .episodes
         .iter()
         .find(is_vacant)
-        .map(|it| no_failover(it, service_recording))
+        .map(|episode| no_failover(episode, service_recording))
 }
 
 /// Returns `base` with `signal` as its election, and with all that the trial has learned about this signal.
 pub(super) fn with_election(base: &Finding, signal: &Signal, service_recording: ServiceRecording) -> Finding {
     let example = example_of(signal, service_recording);
-    let mut known = base.proven.iter().chain(base.dropped.iter().map(|(it, _)| it));
+    let mut known = base.proven.iter().chain(base.dropped.iter().map(|(signal, _)| signal));
     let signal = known
-        .find(|it| example_of(it, service_recording) == example)
+        .find(|signal| example_of(signal, service_recording) == example)
         .unwrap_or(signal);
     if base.proven.first() == Some(signal) {
         return base.clone();
@@ -105,8 +107,8 @@ pub(super) fn with_election(base: &Finding, signal: &Signal, service_recording: 
         proven: vec![signal.clone()],
         failovers: timeline.failovers(service_recording.episodes),
         bug: bug_of_election(signal, service_recording),
-        repeats_election: timeline.reigns.iter().any(|it| it.is_repeated),
-        start: timeline.reigns.first().map_or(base.start, |it| it.start),
+        repeats_election: timeline.reigns.iter().any(|reign| reign.is_repeated),
+        start: timeline.reigns.first().map_or(base.start, |reign| reign.start),
         is_selected: true,
         revoking: None,
         other_locks: Vec::new(),
@@ -122,7 +124,11 @@ pub(super) fn belongs_to(
     service_recording: ServiceRecording,
 ) -> bool {
     let timeline = Timeline::new(signal, service_recording.view);
-    let is_covered = || own.samples.iter().all(|it| timeline.explains(&(it.time, it.host)));
+    let is_covered = || {
+        own.samples
+            .iter()
+            .all(|sample| timeline.explains(&(sample.time, sample.host)))
+    };
     match capture {
         Capture::Job(_) => {
             let shows_end = signal.field.is_some() || signal.observe.deposed.is_some();
@@ -132,9 +138,13 @@ pub(super) fn belongs_to(
             !signal.has_keys() && (signal.holders > 1 || own.locks(service_recording).len() < 2) && is_covered()
         }
         Capture::Key(slot) => {
-            let keys: BTreeSet<_> = timeline.reigns.iter().map(|it| it.key.as_str()).collect();
-            let mut values = own.values.iter().filter(|it| it.slot == slot).flat_map(|it| &it.seen);
-            signal.has_keys() && values.all(|it| keys.contains(it.1)) && is_covered()
+            let keys: BTreeSet<_> = timeline.reigns.iter().map(|reign| reign.key.as_str()).collect();
+            let mut values = own
+                .values
+                .iter()
+                .filter(|values| values.slot == slot)
+                .flat_map(|values| &values.seen);
+            signal.has_keys() && values.all(|sighting| keys.contains(sighting.1)) && is_covered()
         }
     }
 }
@@ -150,10 +160,11 @@ pub(super) fn with_work(
 ) -> Finding {
     let track = own.track;
     let is_job = matches!(capture, Capture::Job(_));
-    let fits = |it: &&Signal| {
-        (it.rank >= Rank::Stated || it.observe.deposed.is_some()) && belongs_to(it, own, capture, service_recording)
+    let fits = |signal: &&Signal| {
+        (signal.rank >= Rank::Stated || signal.observe.deposed.is_some())
+            && belongs_to(signal, own, capture, service_recording)
     };
-    let kept = base.proven.first().filter(|it| keeps || fits(it));
+    let kept = base.proven.first().filter(|signal| keeps || fits(signal));
     let mut signal = kept.cloned().unwrap_or_default();
     let mut finding = base.clone();
     // A line that the trial has guessed must not accuse the program beside the work that was selected.
@@ -213,12 +224,14 @@ pub(super) fn with_work(
         let witness = locks
             .first()
             .filter(|_| locks.len() == 1)
-            .and_then(|it| service_recording.view.recording.witnesses.get(&it.server));
-        finding.revoking = witness.map(|it| it.server).filter(|it| *it != LockServer::ZooKeeper);
+            .and_then(|lock| service_recording.view.recording.witnesses.get(&lock.server));
+        finding.revoking = witness
+            .map(|witness| witness.server)
+            .filter(|server| *server != LockServer::ZooKeeper);
         finding.failovers = service_recording
             .episodes
             .iter()
-            .filter_map(|it| failover(own, it))
+            .filter_map(|episode| failover(own, episode))
             .collect();
         finding.bug = None;
         finding.is_selected = true;
@@ -226,20 +239,25 @@ pub(super) fn with_work(
     }
     // A fault can miss the replica that schedules the jobs, or the moment in which a job holds its lock.
     let lasting = service_recording.lasting_locks();
-    let can_block = |it: &&Grant| {
-        let is_given_back = it.ttl.is_some_and(|ttl| it.end < it.start.1 + Nanos(ttl.0 / 10 * 9));
-        (is_given_back && service_recording.recurs(it)) || (is_job && lasting.iter().any(|own| own.key == it.key))
+    let can_block = |grant: &&Grant| {
+        let is_given_back = grant
+            .ttl
+            .is_some_and(|ttl| grant.end < grant.start.1 + Nanos(ttl.0 / 10 * 9));
+        (is_given_back && service_recording.recurs(grant)) || (is_job && lasting.iter().any(|own| own.key == grant.key))
     };
     let leases = service_recording
         .view
         .grants()
         .filter(|_| is_job || signal.lock.is_none())
         .filter(can_block);
-    let longest = leases.filter_map(|it| it.ttl).filter(|it| *it <= MAX_LEASE).max();
+    let longest = leases
+        .filter_map(|grant| grant.ttl)
+        .filter(|ttl| *ttl <= MAX_LEASE)
+        .max();
     // The other workers of a pool go on at once, unless the fault has hit the holder of a lock.
     let longest = longest.or((is_job && kept.is_none() && own.is_pooled()).then_some(ways::USUAL_TIMEOUT));
     let has_rhythm = own.behaviour != Behaviour::Passing && (is_job || kept.is_none());
-    let period = Some(own.period).filter(|it| *it > Nanos::secs(1) && has_rhythm);
+    let period = Some(own.period).filter(|period| *period > Nanos::secs(1) && has_rhythm);
     finding.least_timeout = base.least_timeout.max(longest.max(period).map(whole_seconds));
     finding.start = if kept.is_some() {
         base.start
@@ -279,9 +297,9 @@ fn fault_free_groups<'a>(
     let (Capture::Key(slot) | Capture::Job(slot)) = capture else {
         return BTreeMap::from([("", own.fault_free(service_recording).to_vec())]);
     };
-    let values = own.values.iter().find(|it| it.slot == slot);
+    let values = own.values.iter().find(|values| values.slot == slot);
     values
-        .map(|it| it.fault_free_users(service_recording))
+        .map(|values| values.fault_free_users(service_recording))
         .unwrap_or_default()
 }
 
@@ -296,7 +314,7 @@ fn period_of_keys(own: &Activity, capture: Capture, service_recording: ServiceRe
 /// Returns the work that several replicas have done before any fault.
 fn overlap(own: &Activity, capture: Capture, signal: &Signal, service_recording: ServiceRecording) -> Option<Bug> {
     if let Capture::Job(slot) = capture {
-        let jobs = own.values.iter().find(|it| it.slot == slot)?;
+        let jobs = own.values.iter().find(|values| values.slot == slot)?;
         return jobs.repetitions(service_recording).map(without_fault);
     }
     fault_free_groups(own, capture, service_recording).into_values().find_map(|samples| {
@@ -316,12 +334,12 @@ fn stop(own: &Activity, service_recording: ServiceRecording) -> Option<Bug> {
         .filter(|_| own.behaviour != Behaviour::Passing)?;
     let mut bug = no_failover(episode, service_recording);
     let locks = own.locks(service_recording);
-    let has_moved = |it: &&Grant| it.start.1 > episode.start && locks.iter().any(|own| own.key == it.key);
+    let has_moved = |grant: &&Grant| grant.start.1 > episode.start && locks.iter().any(|own| own.key == grant.key);
     if let Some(Grant { key, .. }) = service_recording
         .view
         .grants()
         .filter(has_moved)
-        .find(|it| it.holder != Some(episode.leader))
+        .find(|grant| grant.holder != Some(episode.leader))
     {
         bug.what = format!(
             "After the end of {}, another replica got the lock '{key}', but none did the work",
@@ -333,15 +351,22 @@ fn stop(own: &Activity, service_recording: ServiceRecording) -> Option<Bug> {
 
 /// Returns the pattern of a line that follows the start of each job on its replica, and says that it has ended.
 fn end_of_job(own: &Activity, slot: usize, all: &[Activity]) -> Option<String> {
-    let names_end = |it: &Activity| it.track.is_line && words::names_end(it.track.regex.as_str());
-    let starts = &own.values.iter().find(|it| it.slot == slot && !names_end(own))?.seen;
+    let names_end = |activity: &Activity| activity.track.is_line && words::names_end(activity.track.regex.as_str());
+    let starts = &own
+        .values
+        .iter()
+        .find(|values| values.slot == slot && !names_end(own))?
+        .seen;
     let has_start = |end: &(&Sample, &str)| {
         starts
             .iter()
-            .any(|it| (it.0.host, it.1) == (end.0.host, end.1) && it.0.time <= end.0.time)
+            .any(|start| (start.0.host, start.1) == (end.0.host, end.1) && start.0.time <= end.0.time)
     };
-    all.iter().filter(|it| names_end(it)).find_map(|other| {
-        let ends = other.values.iter().find(|it| it.seen.iter().take(5).all(has_start))?;
+    all.iter().filter(|activity| names_end(activity)).find_map(|other| {
+        let ends = other
+            .values
+            .iter()
+            .find(|values| values.seen.iter().take(5).all(has_start))?;
         Some(other.track.slots()[ends.slot].regex.to_string())
     })
 }

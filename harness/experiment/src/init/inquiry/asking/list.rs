@@ -37,12 +37,16 @@ impl List {
     pub fn new(service: &str, all: &[Activity], signals: &[Signal], service_recording: ServiceRecording) -> List {
         let work = distinct_work(all, service_recording);
         let elections = elections(all, signals, service_recording);
-        let good = work.iter().take_while(|it| {
-            it.twice().is_some() || it.is_turn || (it.behaviour <= Behaviour::Turns && !it.is_locking)
+        let good = work.iter().take_while(|activity| {
+            activity.twice().is_some()
+                || activity.is_turn
+                || (activity.behaviour <= Behaviour::Turns && !activity.is_locking)
         });
         let (first, rest) = work.split_at(good.count().min(BEFORE_ELECTIONS));
-        let of_work = |it: &&Activity| work_choice(it, all, service_recording);
-        let elections = elections.into_iter().map(|it| election_choice(it, service_recording));
+        let of_work = |activity: &&Activity| work_choice(activity, all, service_recording);
+        let elections = elections
+            .into_iter()
+            .map(|election| election_choice(election, service_recording));
         let entries = first
             .iter()
             .map(of_work)
@@ -58,11 +62,11 @@ impl List {
             .into_iter()
             .take(MAX_LOCKS)
             .map(|lock| {
-                let grants = service_recording.view.grants().filter(|it| it.key == lock.key);
-                let held = grants.filter_map(|it| Some((it.holder?, it.start.1, it.end)));
+                let grants = service_recording.view.grants().filter(|grant| grant.key == lock.key);
+                let held = grants.filter_map(|grant| Some((grant.holder?, grant.start.1, grant.end)));
                 (lock.key.clone(), lanes(held, service_recording))
             });
-        let is_doubtful = |it: &&&Activity| it.twice().is_some() && !it.is_convincing();
+        let is_doubtful = |activity: &&&Activity| activity.twice().is_some() && !activity.is_convincing();
         let doubtful = first.iter().take_while(is_doubtful).count();
         let has_better = match subjects.get(doubtful) {
             Some(Subject::Work(..)) => work[doubtful].is_convincing(),
@@ -84,13 +88,15 @@ fn distinct_work<'l, 'a>(all: &'l [Activity<'a>], service_recording: ServiceReco
     let mut covered = BTreeSet::new();
     for own in all
         .iter()
-        .filter(|it| {
-            it.behaviour != Behaviour::Passing || it.twice().is_some() || is_at_start(it, all, service_recording)
+        .filter(|activity| {
+            activity.behaviour != Behaviour::Passing
+                || activity.twice().is_some()
+                || is_at_start(activity, all, service_recording)
         })
-        .filter(|it| !it.is_error)
+        .filter(|activity| !activity.is_error)
     {
-        let samples: Vec<_> = own.samples.iter().map(|it| std::ptr::from_ref(*it)).collect();
-        let known = samples.iter().filter(|it| covered.contains(*it)).count();
+        let samples: Vec<_> = own.samples.iter().map(|sample| std::ptr::from_ref(*sample)).collect();
+        let known = samples.iter().filter(|sample| covered.contains(*sample)).count();
         let is_new = known == 0 || (known < samples.len() && !own.track.is_variant);
         if is_new && !(own.track.is_line && own.behaviour == Behaviour::Once) {
             covered.extend(samples);
@@ -99,14 +105,16 @@ fn distinct_work<'l, 'a>(all: &'l [Activity<'a>], service_recording: ServiceReco
     }
     // A framework sends many writes of one sort, which must leave room for the other sorts.
     let mut promote = |is_wanted: fn(&Activity) -> bool, place: usize| {
-        let best = listed.iter().position(|it| is_wanted(it) && it.is_convincing());
-        let place = place.max(listed.iter().take_while(|it| it.twice().is_some()).count());
+        let best = listed
+            .iter()
+            .position(|activity| is_wanted(activity) && activity.is_convincing());
+        let place = place.max(listed.iter().take_while(|activity| activity.twice().is_some()).count());
         if let Some(best) = best.filter(|best| *best > place) {
             listed[place..=best].rotate_right(1);
         }
     };
-    promote(|it| it.behaviour == Behaviour::Pool, BEFORE_LINES - 1);
-    promote(|it| it.track.is_line, BEFORE_LINES);
+    promote(|activity| activity.behaviour == Behaviour::Pool, BEFORE_LINES - 1);
+    promote(|activity| activity.track.is_line, BEFORE_LINES);
     listed
 }
 
@@ -125,38 +133,39 @@ fn is_crowded(signal: &Signal, service_recording: ServiceRecording) -> bool {
 
 fn elections(all: &[Activity], signals: &[Signal], service_recording: ServiceRecording) -> Vec<Signal> {
     let is_plausible = |signal: &&Signal| {
-        let moved = service_recording
-            .episodes
-            .first()
-            .is_some_and(|it| Timeline::new(signal, service_recording.view).successor(it).is_some());
+        let moved = service_recording.episodes.first().is_some_and(|episode| {
+            Timeline::new(signal, service_recording.view)
+                .successor(episode)
+                .is_some()
+        });
         is_election(signal) && (moved || signal.rank >= Rank::Stated)
     };
     let lines = all
         .iter()
-        .filter(|it| it.track.is_line && !it.is_error && !it.track.is_variant);
-    let lines = lines.filter_map(|it| {
-        let pattern = it.track.regex.as_str();
-        let rank = words::rank_election(it.track.regex.as_str());
-        let is_claim_of_several = it.behaviour == Behaviour::Passing && rank >= Rank::Stated;
-        (it.behaviour == Behaviour::Once || is_claim_of_several).then(|| Signal::of_lines(pattern.into(), None, rank))
+        .filter(|activity| activity.track.is_line && !activity.is_error && !activity.track.is_variant);
+    let lines = lines.filter_map(|line| {
+        let pattern = line.track.regex.as_str();
+        let rank = words::rank_election(line.track.regex.as_str());
+        let is_claim_of_several = line.behaviour == Behaviour::Passing && rank >= Rank::Stated;
+        (line.behaviour == Behaviour::Once || is_claim_of_several).then(|| Signal::of_lines(pattern.into(), None, rank))
     });
     let mut examples = BTreeSet::new();
     // Among several addresses, only the failover shows the one that moves.
     let known = addresses::signal(service_recording.view)
         .into_iter()
         .chain(signals.iter().cloned());
-    let found = known.filter(|it| is_plausible(&it)).chain(lines);
+    let found = known.filter(|signal| is_plausible(&signal)).chain(lines);
     // If the work has one leader, a line of all replicas belongs to their start, as the lock of a migration does.
     let has_leader = all.iter().any(Activity::is_convincing);
     let is_job = |signal: &Signal| {
         let example = example_of(signal, service_recording);
         all.iter()
-            .any(|it| it.is_pooled() && it.track.is_line && it.track.regex.is_match(&example))
+            .any(|activity| activity.is_pooled() && activity.track.is_line && activity.track.regex.is_match(&example))
     };
     found
-        .filter(|it| !(has_leader && is_crowded(it, service_recording)))
-        .filter(|it| it.is_stated() || !is_job(it))
-        .filter(|it| examples.insert(example_of(it, service_recording)))
+        .filter(|signal| !(has_leader && is_crowded(signal, service_recording)))
+        .filter(|signal| signal.is_stated() || !is_job(signal))
+        .filter(|signal| examples.insert(example_of(signal, service_recording)))
         .take(MAX_ELECTIONS)
         .collect()
 }
@@ -167,8 +176,8 @@ pub(super) fn example_of(signal: &Signal, service_recording: ServiceRecording) -
         .observe
         .elected
         .as_ref()
-        .and_then(|it| regex::Regex::new(it).ok());
-    let line = regex.and_then(|regex| service_recording.view.lines().find(|it| regex.is_match(it.2)));
+        .and_then(|pattern| regex::Regex::new(pattern).ok());
+    let line = regex.and_then(|regex| service_recording.view.lines().find(|line| regex.is_match(line.2)));
     match (line, &signal.field) {
         (Some((.., line)), _) => line.into(),
         (_, Some((.., value))) if signal.observe.address.is_none() => format!("{} is {value}", signal.describe()),
@@ -179,15 +188,15 @@ pub(super) fn example_of(signal: &Signal, service_recording: ServiceRecording) -
 fn names(hosts: impl Iterator<Item = Name>, joint: &str) -> String {
     let mut known = BTreeSet::new();
     hosts
-        .filter(|it| known.insert(*it))
-        .map(|it| it.to_string())
+        .filter(|host| known.insert(*host))
+        .map(|host| host.to_string())
         .collect::<Vec<_>>()
         .join(joint)
 }
 
 fn election_choice(signal: Signal, service_recording: ServiceRecording) -> (Choice, Subject) {
     let reigns = signal.reigns(service_recording.view);
-    let hosts = reigns.iter().map(|it| it.host);
+    let hosts = reigns.iter().map(|reign| reign.host);
     let behaviour = match is_crowded(&signal, service_recording) {
         true => format!("a claim to lead, by {} at once", names(hosts, ", ")),
         false => format!("a claim to lead: {}", names(hosts, ", then ")),
@@ -201,7 +210,10 @@ fn election_choice(signal: Signal, service_recording: ServiceRecording) -> (Choi
         },
         example: format!("{:.300}", example_of(&signal, service_recording)),
         behaviour,
-        timeline: lanes(reigns.iter().map(|it| (it.host, it.start, it.end)), service_recording),
+        timeline: lanes(
+            reigns.iter().map(|reign| (reign.host, reign.start, reign.end)),
+            service_recording,
+        ),
         values: Vec::new(),
         value: 0,
     };
@@ -212,21 +224,25 @@ fn work_choice(own: &Activity, all: &[Activity], service_recording: ServiceRecor
     let values: Vec<_> = own
         .values
         .iter()
-        .filter(|it| it.meaning != Meaning::Other && !(it.meaning == Meaning::Token && own.track.is_line))
+        .filter(|values| values.meaning != Meaning::Other && !(values.meaning == Meaning::Token && own.track.is_line))
         .take(MAX_VALUES)
         .collect();
     let describe = |(values, number): (&&Values, usize)| {
         let mut known = BTreeSet::new();
-        let distinct = values.seen.iter().map(|it| bare(it.1)).filter(|it| known.insert(*it));
+        let distinct = values
+            .seen
+            .iter()
+            .map(|sighting| bare(sighting.1))
+            .filter(|value| known.insert(*value));
         Value {
             number,
             name: own.track.slots()[values.slot].name.clone(),
-            examples: distinct.take(3).map(|it| format!("{it:.40}")).collect(),
+            examples: distinct.take(3).map(|value| format!("{value:.40}")).collect(),
             key: values.meaning == Meaning::Key,
             token: values.meaning == Meaning::Token,
         }
     };
-    let hosts = |joint| names(own.samples.iter().map(|it| it.host), joint);
+    let hosts = |joint| names(own.samples.iter().map(|sample| sample.host), joint);
     let repetitions = own.twice().and_then(|jobs| jobs.repetitions(service_recording));
     let behaviour = match own.behaviour {
         _ if repetitions.is_some() => format!("possible bug: {}", repetitions.unwrap_or_default()),
@@ -244,7 +260,7 @@ fn work_choice(own: &Activity, all: &[Activity], service_recording: ServiceRecor
         .track
         .hits
         .iter()
-        .map(|it| (it.sample.host, it.sample.time, it.sample.time));
+        .map(|hit| (hit.sample.host, hit.sample.time, hit.sample.time));
     let choice = Choice {
         number: 0,
         source: if own.track.is_line { Source::Line } else { Source::Write },
@@ -258,7 +274,10 @@ fn work_choice(own: &Activity, all: &[Activity], service_recording: ServiceRecor
         values: values.iter().zip(1..).map(describe).collect(),
         value: usize::from(own.proposed_value(all, service_recording).is_some()),
     };
-    (choice, Subject::Work(own.id, values.iter().map(|it| it.slot).collect()))
+    (
+        choice,
+        Subject::Work(own.id, values.iter().map(|values| values.slot).collect()),
+    )
 }
 
 fn lanes(periods: impl Iterator<Item = (Name, Nanos, Nanos)>, service_recording: ServiceRecording) -> Lanes {
@@ -272,7 +291,7 @@ fn lanes(periods: impl Iterator<Item = (Name, Nanos, Nanos)>, service_recording:
     let faults = service_recording
         .episodes
         .iter()
-        .map(|it| ((it.target, it.start, it.healed), "x"));
+        .map(|episode| ((episode.target, episode.start, episode.healed), "x"));
     for ((host, start, end), mark) in faults.chain(periods.map(|period| (period, "#"))) {
         if let Some(lane) = lanes.get_mut(&host) {
             (cell(start)..=cell(end)).for_each(|n| lane.replace_range(n..=n, mark));

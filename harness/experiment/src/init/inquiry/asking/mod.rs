@@ -122,7 +122,7 @@ impl Asking {
                 _ => self.follow(trial, view, setting, steps),
             }
         }
-        let is_healed = |it: &Episode| it.healed != Nanos::MAX && recording.healed > it.start;
+        let is_healed = |episode: &Episode| episode.healed != Nanos::MAX && recording.healed > episode.start;
         let tried = match &self.course {
             Course::Trial if self.holds_trial && trial.episodes().first().is_some_and(is_healed) => return None,
             Course::Trial => trial.advance(recording, setting, steps)?,
@@ -136,14 +136,19 @@ impl Asking {
     /// Returns the patterns of the lines that can be work, the best one first.
     fn lines_of_work(&self, trial: &Trial, view: View) -> Vec<String> {
         let all = ranking::activities(self.service_recording(trial, view)).into_iter();
-        let lines = all.filter(|it| it.track.is_line && !it.track.is_told && !it.is_locking && !it.is_error);
-        let plain = lines.filter(|it| it.track.regex.captures_len() == 1 && it.samples.len() > 2);
-        plain.take(MAX_LINES).map(|it| it.track.regex.to_string()).collect()
+        let lines = all.filter(|activity| {
+            activity.track.is_line && !activity.track.is_told && !activity.is_locking && !activity.is_error
+        });
+        let plain = lines.filter(|line| line.track.regex.captures_len() == 1 && line.samples.len() > 2);
+        plain.take(MAX_LINES).map(|line| line.track.regex.to_string()).collect()
     }
 
     /// Completes what the trial has found with the work and the answers.
     fn conclude(&mut self, tried: Finding, trial: &Trial, view: View, setting: &Setting) -> Finding {
-        let signals = tried.proven.iter().chain(tried.dropped.iter().map(|(it, _)| it));
+        let signals = tried
+            .proven
+            .iter()
+            .chain(tried.dropped.iter().map(|(signal, _)| signal));
         let signals: Vec<_> = signals.cloned().collect();
         self.tracks.update(view);
         let list = self.list.take();
@@ -184,19 +189,21 @@ impl Asking {
         let all = ranking::activities(service_recording);
         let mut ongoing = all
             .iter()
-            .filter(|it| it.behaviour != Behaviour::Passing && !it.is_error);
-        let has_writes = all.iter().any(|it| !it.track.is_line);
-        let is_busy = all.iter().any(|it| !it.track.is_line && !it.is_locking);
-        let is_ripe = |it: &&Activity| {
-            let span = it.last().time - it.samples[0].time;
+            .filter(|activity| activity.behaviour != Behaviour::Passing && !activity.is_error);
+        let has_writes = all.iter().any(|activity| !activity.track.is_line);
+        let is_busy = all
+            .iter()
+            .any(|activity| !activity.track.is_line && !activity.is_locking);
+        let is_ripe = |activity: &&Activity| {
+            let span = activity.last().time - activity.samples[0].time;
             let needed = if waited > SLOW { 1 } else { 3 };
             let watch = match () {
                 () if !has_writes || !self.user_hints.is_empty() => WATCH,
-                () if is_busy && !it.track.adds() => LONG_WATCH * 2,
+                () if is_busy && !activity.track.adds() => LONG_WATCH * 2,
                 () => LONG_WATCH,
             };
-            let is_watched = view.now() > it.samples[0].time + watch;
-            it.behaviour != Behaviour::Passing && is_watched && span * 10 >= it.period * 9 * needed
+            let is_watched = view.now() > activity.samples[0].time + watch;
+            activity.behaviour != Behaviour::Passing && is_watched && span * 10 >= activity.period * 9 * needed
         };
         let is_over = waited > setting.patience + Nanos::secs(20);
         let wished = self.user_hints.first().and_then(|user_hint| user_hint.find(&all));
@@ -210,11 +217,11 @@ impl Asking {
         }
         let turn = wished
             .or(turn_of_work(&all))
-            .filter(|it| it.is_turn && !setting.told.names_election());
+            .filter(|activity| activity.is_turn && !setting.told.names_election());
         let may_be_turns =
             turn.is_some() || (!setting.told.names_election() && ways::may_recur(&all, service_recording));
         if may_be_turns && !shows_leader(trial, turn, view, setting) {
-            if turn.is_some_and(|it| waited > LONG_WATCH && ways::is_settled(it, service_recording)) {
+            if turn.is_some_and(|activity| waited > LONG_WATCH && ways::is_settled(activity, service_recording)) {
                 return self.course = Course::NoFault;
             } else if waited < setting.patience * 3 + LONG_WATCH {
                 return;
@@ -234,8 +241,8 @@ impl Asking {
         if ripe.is_none() && !has_trial && may_ripen && !is_over {
             return;
         }
-        let fallback = wished.or(ongoing.find(|it| !has_trial && (has_writes || it.is_convincing())));
-        let followed = ripe.or(fallback).map(|it| (it.id, it.last().host));
+        let fallback = wished.or(ongoing.find(|activity| !has_trial && (has_writes || activity.is_convincing())));
+        let followed = ripe.or(fallback).map(|activity| (activity.id, activity.last().host));
         self.followed = followed.map(|(id, _)| id);
         self.holds_trial = followed.is_some();
         self.course = match followed.filter(|_| !has_trial) {
@@ -256,7 +263,7 @@ impl Asking {
             return;
         };
         let all = ranking::activities(service_recording);
-        let own = all.iter().find(|it| Some(it.id) == self.followed);
+        let own = all.iter().find(|activity| Some(activity.id) == self.followed);
         let is_over = own.is_none_or(|own| has_failed_over(own, &all, first, service_recording, setting.patience));
         let is_due = match own {
             Some(_) => is_over || now > first.start + QUESTION_DELAY,
@@ -282,21 +289,21 @@ impl Asking {
 
 /// The end of a leader also tests a pool, but the end of any worker does not test a leader.
 fn best_work<'l, 'a>(all: &'l [Activity<'a>]) -> Option<&'l Activity<'a>> {
-    let convincing = all.iter().filter(|it| it.is_convincing());
-    convincing.min_by_key(|it| it.is_pooled())
+    let convincing = all.iter().filter(|activity| activity.is_convincing());
+    convincing.min_by_key(|activity| activity.is_pooled())
 }
 
 /// Returns the best turns, unless other work is more telling.
 fn turn_of_work<'l, 'a>(all: &'l [Activity<'a>]) -> Option<&'l Activity<'a>> {
     all.iter()
-        .find(|it| it.is_turn || it.is_convincing())
-        .filter(|it| it.is_turn)
+        .find(|activity| activity.is_turn || activity.is_convincing())
+        .filter(|activity| activity.is_turn)
 }
 
 /// Returns `true` if the words of the program state an election, or if its lines enclose each of the `turns`.
 fn shows_leader(trial: &mut Trial, turns: Option<&Activity>, view: View, setting: &Setting) -> bool {
     trial.guess(view, setting);
-    let has_only_lines = turns.is_some_and(|it| it.track.is_line);
+    let has_only_lines = turns.is_some_and(|activity| activity.track.is_line);
     trial
         .signals()
         .first()
@@ -307,14 +314,17 @@ fn shows_leader(trial: &mut Trial, turns: Option<&Activity>, view: View, setting
 fn has_trial(trial: &Trial, work: Option<&Activity>, view: View, setting: &Setting) -> bool {
     setting.told.names_election()
         || (setting.is_attached && work.is_none())
-        || trial.signals().first().is_some_and(|it| deserves_trial(it, work, view))
+        || trial
+            .signals()
+            .first()
+            .is_some_and(|signal| deserves_trial(signal, work, view))
 }
 
 /// Returns `true` if further faults can add something to the plan of `work`, such as the line of a step-down.
 fn deserves_trial(best: &Signal, work: Option<&Activity>, view: View) -> bool {
     let is_stated = best.rank >= Rank::Stated;
     let is_plausible = is_stated || best.lock.is_some() || best.is_released;
-    let leads = |it: &Activity| Timeline::new(best, view).explains(&(it.last().time, it.last().host));
+    let leads = |activity: &Activity| Timeline::new(best, view).explains(&(activity.last().time, activity.last().host));
     match work {
         _ if lacks_release(best, view) => false,
         None => is_plausible,
@@ -336,8 +346,9 @@ fn has_failed_over(
     let now = service_recording.view.now();
     let locks = own.locks(service_recording);
     if let Some(next) = own.successor(fault) {
-        let is_pending =
-            |it: &Activity| it.is_convincing() && it.behaviour == Behaviour::Alone && it.last().host == fault.leader;
+        let is_pending = |activity: &Activity| {
+            activity.is_convincing() && activity.behaviour == Behaviour::Alone && activity.last().host == fault.leader
+        };
         let is_clear = own.behaviour <= Behaviour::Moves && !all.iter().any(is_pending);
         return now
             > next.time
@@ -347,9 +358,9 @@ fn has_failed_over(
                     LONG_WATCH
                 };
     }
-    let lease = match locks.iter().filter_map(|it| it.ttl).max() {
+    let lease = match locks.iter().filter_map(|lock| lock.ttl).max() {
         Some(ttl) if ttl <= MAX_LEASE => (ttl * 2).min(ttl + patience).max(QUESTION_DELAY),
-        _ if locks.iter().any(|it| it.is_permanent) => LONG_WATCH,
+        _ if locks.iter().any(|lock| lock.is_permanent) => LONG_WATCH,
         _ => patience * 2,
     };
     now > (fault.start + lease).min(fault.healed) + own.period * 2 + WATCH

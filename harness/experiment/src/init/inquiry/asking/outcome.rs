@@ -58,7 +58,12 @@ impl Outcome<'_> {
                 }
             }
         };
-        if told.hints.deposed.is_some() && finding.proven.first().is_some_and(|it| it.observe.elected.is_none()) {
+        if told.hints.deposed.is_some()
+            && finding
+                .proven
+                .first()
+                .is_some_and(|signal| signal.observe.elected.is_none())
+        {
             notes.push("--deposed is not used, because the plan has no line of an election: add --elected.".into());
         }
         finding.notes.splice(..0, notes);
@@ -73,13 +78,13 @@ impl Outcome<'_> {
     fn with_claims(&self, tried: Finding) -> Finding {
         let service_recording = self.service_recording;
         let told = &self.setting.told;
-        let lacks_step_down = |it: &&Signal| {
-            let timeline = Timeline::new(it, service_recording.view);
+        let lacks_step_down = |signal: &&Signal| {
+            let timeline = Timeline::new(signal, service_recording.view);
             let is_single = timeline
                 .fault_free_crowd(Default::default()..service_recording.fault_free_until(), &[])
                 .is_none();
-            is_election(it)
-                && it.rank >= Rank::Stated
+            is_election(signal)
+                && signal.rank >= Rank::Stated
                 && is_single
                 && missed_step_down(&timeline, service_recording).is_some()
         };
@@ -87,7 +92,7 @@ impl Outcome<'_> {
         let dropped = tried
             .dropped
             .iter()
-            .map(|(it, _)| it)
+            .map(|(signal, _)| signal)
             .filter(|_| is_last_resort)
             .find(lacks_step_down);
         let mut finding = match told.election(service_recording.view).or(dropped.cloned()) {
@@ -102,7 +107,7 @@ impl Outcome<'_> {
         if let Some(best) = finding
             .proven
             .first()
-            .filter(|it| is_election(it) && it.client.is_none())
+            .filter(|signal| is_election(signal) && signal.client.is_none())
             && missed_step_down(&Timeline::new(best, service_recording.view), settled).is_some()
         {
             finding.bug = finding.bug.take().or_else(|| bug_of_election(best, settled));
@@ -112,13 +117,14 @@ impl Outcome<'_> {
 
     fn with_work(&self, base: &Finding, own: &Activity, capture: Capture) -> Finding {
         // A plan cannot have keys in only one of the two.
-        let is_valid =
-            |it: &Signal| matches!(capture, Capture::Job(_)) || it.has_keys() == matches!(capture, Capture::Key(_));
+        let is_valid = |signal: &Signal| {
+            matches!(capture, Capture::Job(_)) || signal.has_keys() == matches!(capture, Capture::Key(_))
+        };
         let is_told = self
             .setting
             .told
             .election(self.service_recording.view)
-            .is_some_and(|it| is_valid(&it));
+            .is_some_and(|signal| is_valid(&signal));
         let mut finding = with_work(
             base,
             is_told || base.has_selected_work,
@@ -134,21 +140,25 @@ impl Outcome<'_> {
 
     /// Names the election and the line of work that `base` has found, if `signal` lacks them.
     fn omissions(&self, base: &Finding, own: &Activity, signal: &Signal) -> Vec<String> {
-        let proven = base.proven.first().map(|it| (it, "its leaders do not fit this work"));
-        let stated = base.dropped.iter().find(|(it, _)| it.is_stated());
-        let election = proven.or(stated.map(|(it, why)| (it, why.as_str())));
+        let proven = base
+            .proven
+            .first()
+            .map(|signal| (signal, "its leaders do not fit this work"));
+        let stated = base.dropped.iter().find(|(signal, _)| signal.is_stated());
+        let election = proven.or(stated.map(|(signal, why)| (signal, why.as_str())));
         let is_needed = !is_election(signal) && signal.way.is_none() && !self.setting.told.draft.is_sampled();
         let election = election.filter(|_| is_needed);
-        let work = base.proven.first().and_then(|it| it.observe.work.as_ref());
+        let work = base.proven.first().and_then(|signal| signal.observe.work.as_ref());
         let work = work.filter(|work| *work != own.track.regex.as_str());
-        let of_election = election.map(|(it, why)| {
-            let remedy = match it.field {
+        let of_election = election.map(|(signal, why)| {
+            let remedy = match signal.field {
                 Some(_) => "put it into the table observe of a draft",
                 None => "give --elected and --deposed",
             };
-            format!("The plan lacks {}: {why}. To add it, {remedy}.", it.describe())
+            format!("The plan lacks {}: {why}. To add it, {remedy}.", signal.describe())
         });
-        let of_work = work.map(|it| format!("Only leaders logged '{it}'. To check this line too, add the key work."));
+        let of_work =
+            work.map(|pattern| format!("Only leaders logged '{pattern}'. To check this line too, add the key work."));
         of_election.into_iter().chain(of_work).collect()
     }
 
@@ -170,7 +180,7 @@ impl Outcome<'_> {
         let told = &self.setting.told;
         let is_usable = |own: &&Activity| {
             let capture = capture(own.proposed_value(self.all, service_recording));
-            let fits = best.is_some_and(|it| belongs_to(it, own, capture, service_recording));
+            let fits = best.is_some_and(|signal| belongs_to(signal, own, capture, service_recording));
             // Without a failover, the work can only show that it ends with its leader.
             let is_alone = best.is_none() || (fits && base.failovers.is_empty());
             let is_tested =
@@ -180,11 +190,13 @@ impl Outcome<'_> {
             let is_fixed = needs_election
                 || told.names_election()
                 || told.draft.is_sampled()
-                || best.is_some_and(|it| it.rank == Rank::Known || (it.has_keys() && capture == Capture::Nothing));
+                || best.is_some_and(|signal| {
+                    signal.rank == Rank::Known || (signal.has_keys() && capture == Capture::Nothing)
+                });
             // The trial has tested its own lines with more faults, and servers repeat many lines that are no work.
-            let has_lines = |it: &Signal| {
+            let has_lines = |signal: &Signal| {
                 let is_single = own.locks(service_recording).len() < 2 && own.behaviour != Behaviour::Keyed;
-                self.setting.are_servers || it.is_released || (it.observe.work.is_some() && is_single)
+                self.setting.are_servers || signal.is_released || (signal.observe.work.is_some() && is_single)
             };
             let is_leaderless = best.is_none() && !told.names_election() && !told.draft.is_sampled();
             (own.is_turn && is_leaderless)
@@ -230,7 +242,10 @@ impl Outcome<'_> {
         let Subject::Work(id, _) = list.subjects.first()? else {
             return None;
         };
-        let own = self.all.iter().find(|it| it.id == *id && selected != Some(*id))?;
+        let own = self
+            .all
+            .iter()
+            .find(|activity| activity.id == *id && selected != Some(*id))?;
         let what = own.twice()?.repetitions(self.service_recording)?;
         Some(format!(
             "Possible bug: {what}. This plan does not check that, and `splitbrain init --pick 1` does."
@@ -249,7 +264,7 @@ impl Outcome<'_> {
                     answers.push((pick(0), with_election(base, signal, self.service_recording)))
                 }
                 Subject::Work(id, slots) => {
-                    let Some(own) = self.all.iter().find(|it| it.id == *id) else {
+                    let Some(own) = self.all.iter().find(|activity| activity.id == *id) else {
                         continue;
                     };
                     answers.push((pick(0), self.with_work(base, own, Capture::Nothing)));

@@ -28,7 +28,7 @@ pub(super) fn user_hints(told: &Told, tracks: &mut Tracks) -> Vec<UserHint> {
     for (hint, is_job) in [(&told.hints.work, false), (&told.hints.job, true)] {
         let Some(hint) = hint else { continue };
         let own = pattern(hint, is_job);
-        let word = hint.split(|c: char| !c.is_alphabetic()).max_by_key(|it| it.len());
+        let word = hint.split(|c: char| !c.is_alphabetic()).max_by_key(|word| word.len());
         let word = word.unwrap_or_default().to_lowercase();
         let drafted = None;
         follow(&own, false);
@@ -43,12 +43,12 @@ pub(super) fn user_hints(told: &Told, tracks: &mut Tracks) -> Vec<UserHint> {
     let writes = draft
         .write_patterns()
         .iter()
-        .map(|it| (it, false, it.contains("<job>")));
+        .map(|pattern| (pattern, false, pattern.contains("<job>")));
     let lines = draft
         .work
         .iter()
-        .map(|it| (it, true, false))
-        .chain(draft.job.iter().map(|it| (it, true, true)));
+        .map(|pattern| (pattern, true, false))
+        .chain(draft.job.iter().map(|pattern| (pattern, true, true)));
     if let Some((own, is_line, is_job)) = writes.chain(lines).next()
         && let Some((id, regex)) = follow(&own.replace("<job>", "<key>"), is_line)
     {
@@ -77,9 +77,9 @@ fn repeats_later(activity: &Activity, job: &Values) -> bool {
 impl UserHint {
     /// Returns the best activity that fits. A hint names a statement rather than one of its values.
     pub fn find<'l, 'a>(&self, all: &'l [Activity<'a>]) -> Option<&'l Activity<'a>> {
-        let fits = |it: &&Activity| match self.drafted {
-            Some(id) => it.id == id,
-            None => it
+        let fits = |activity: &&Activity| match self.drafted {
+            Some(id) => activity.id == id,
+            None => activity
                 .samples
                 .iter()
                 .take(20)
@@ -88,18 +88,18 @@ impl UserHint {
         let usable = all
             .iter()
             .filter(fits)
-            .filter(|it| !self.is_job || self.job(it).is_some());
-        usable.min_by_key(|it| {
-            let is_named = it.track.regex.as_str().to_lowercase().contains(&self.word) && !it.track.is_told;
+            .filter(|activity| !self.is_job || self.job(activity).is_some());
+        usable.min_by_key(|activity| {
+            let is_named = activity.track.regex.as_str().to_lowercase().contains(&self.word) && !activity.track.is_told;
             let is_repeated = self.is_job
-                && self.job(it).is_some_and(|job| {
-                    it.twice().is_none() && (job.meaning > Meaning::Unique || repeats_later(it, job))
+                && self.job(activity).is_some_and(|job| {
+                    activity.twice().is_none() && (job.meaning > Meaning::Unique || repeats_later(activity, job))
                 });
             (
-                it.behaviour == Behaviour::Passing && it.twice().is_none(),
-                it.is_error || it.is_locking,
+                activity.behaviour == Behaviour::Passing && activity.twice().is_none(),
+                activity.is_error || activity.is_locking,
                 is_repeated,
-                !it.is_convincing(),
+                !activity.is_convincing(),
                 !is_named,
             )
         })
@@ -108,18 +108,21 @@ impl UserHint {
     fn job<'l, 'a>(&self, activity: &'l Activity<'a>) -> Option<&'l Values<'a>> {
         let is_marked = |values: &&Values| {
             values.seen.iter().take(3).all(|(sample, _)| {
-                let marked = self.regex.captures(&sample.text).and_then(|it| it.name("key"));
+                let marked = self
+                    .regex
+                    .captures(&sample.text)
+                    .and_then(|captures| captures.name("key"));
                 let own = activity.track.slots()[values.slot].find(&sample.text);
                 marked
                     .zip(own)
                     .is_some_and(|(marked, own)| own.range().contains(&marked.start()))
             })
         };
-        let is_named = |it: &&Values| activity.track.slots()[it.slot].name.to_lowercase() == self.word;
+        let is_named = |values: &&Values| activity.track.slots()[values.slot].name.to_lowercase() == self.word;
         let mut plausible = activity
             .values
             .iter()
-            .filter(|it| !matches!(it.meaning, Meaning::Key | Meaning::Token | Meaning::Other));
+            .filter(|values| !matches!(values.meaning, Meaning::Key | Meaning::Token | Meaning::Other));
         let marked = activity.values.iter().find(is_marked);
         let best = marked.or(plausible.clone().find(is_named)).or(plausible.next());
         // The user has said that it is a job, whatever its values look like.
@@ -137,8 +140,8 @@ impl UserHint {
             true => self.job(own),
             false => own
                 .proposed_value(all, service_recording)
-                .filter(|it| match self.drafted {
-                    Some(_) => it.meaning == Meaning::Key,
+                .filter(|values| match self.drafted {
+                    Some(_) => values.meaning == Meaning::Key,
                     None if own.behaviour == Behaviour::Turns => own.locks(service_recording).is_empty(),
                     None if own.behaviour == Behaviour::Passing => {
                         own.twice().is_some() || is_at_start(own, all, service_recording)

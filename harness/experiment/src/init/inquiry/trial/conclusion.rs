@@ -67,7 +67,11 @@ impl Trial {
             other_locks: other_locks(proven.first(), view),
             revoking: proven.first().and_then(|best| self.revoking(best, view)),
             obstacle: obstacle(view, &dropped),
-            unread: view.hosts.iter().find_map(|it| view.recording.unread.get(it)).cloned(),
+            unread: view
+                .hosts
+                .iter()
+                .find_map(|host| view.recording.unread.get(host))
+                .cloned(),
             proven,
             dropped,
             ..Finding::default()
@@ -82,7 +86,7 @@ impl Trial {
             .recording
             .grants
             .lasting_keys(view.hosts, self.episodes.first()?.start);
-        let is_election = |it: &&Grant| lock.keys.contains(&it.key) && lasting.contains(it.key.as_str());
+        let is_election = |grant: &&Grant| lock.keys.contains(&grant.key) && lasting.contains(grant.key.as_str());
         let witness = view.recording.witnesses.get(&view.grants().find(is_election)?.server)?;
         Some(witness.server).filter(|server| *server != LockServer::ZooKeeper)
     }
@@ -95,14 +99,14 @@ fn address_of(host: Name, view: View, setting: &Setting) -> Option<String> {
 }
 
 fn other_locks(best: Option<&Signal>, view: View) -> Vec<String> {
-    let Some(lock) = best.and_then(|it| it.lock.as_ref()) else {
+    let Some(lock) = best.and_then(|signal| signal.lock.as_ref()) else {
         return Vec::new();
     };
     // The lock of an election moves, and a key for each replica does not.
     let moves = |key: &&str| {
         view.grants()
-            .filter(|it| it.key == *key)
-            .map(|it| it.holder)
+            .filter(|grant| grant.key == *key)
+            .map(|grant| grant.holder)
             .collect::<BTreeSet<_>>()
             .len()
             > 1
@@ -127,7 +131,7 @@ fn obstacle(view: View, dropped: &[(Signal, String)]) -> Option<String> {
     } else if let Some(grant) = view.grants().last() {
         let has_line = view
             .lines()
-            .any(|(time, host, _)| view.grants().any(|it| it.explains((time, host))));
+            .any(|(time, host, _)| view.grants().any(|grant| grant.explains((time, host))));
         let holder = grant.holder.map_or("a replica".into(), |host| host.to_string());
         return Some(match has_line {
             true => format!(

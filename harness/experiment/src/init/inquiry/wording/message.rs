@@ -34,7 +34,7 @@ static NOISE: LazyLock<Regex> = LazyLock::new(|| {
 pub fn message(line: &str) -> String {
     let blank = |text: &str| "\t".repeat(text.len());
     let fields = FIELD.replace_all(line, |found: &Captures| {
-        let name = found.get(1).or(found.get(2)).map_or("", |it| it.as_str());
+        let name = found.get(1).or(found.get(2)).map_or("", |group| group.as_str());
         let value = &found[3];
         let is_argument = line[..found.get_match().start()].ends_with('(') && name == "timestamp";
         match () {
@@ -61,7 +61,7 @@ pub fn message_field(line: &str) -> Option<&str> {
         found
             .get(1)
             .or(found.get(2))
-            .is_some_and(|it| MESSAGE_NAME.is_match(it.as_str()))
+            .is_some_and(|name| MESSAGE_NAME.is_match(name.as_str()))
     };
     Some(FIELD.captures_iter(line).find(is_message)?.get(3)?.as_str())
 }

@@ -22,15 +22,15 @@ static CONSONANTS: LazyLock<Regex> = LazyLock::new(|| regex("[a-z&&[^aeiouy]]{6}
 pub fn tokens(text: &str) -> Vec<Range<usize>> {
     let masked = text.match_indices(SECRET_PLACEHOLDER);
     let mut found: Vec<_> = masked.map(|(at, own)| at..at + own.len()).collect();
-    for path in PATH.captures_iter(text).filter_map(|it| it.get(1)) {
+    for path in PATH.captures_iter(text).filter_map(|captures| captures.get(1)) {
         let odd = LETTERS.find_iter(path.as_str());
-        let odd = odd.filter(|it| !WORDS.is_match(it.as_str()) || CONSONANTS.is_match(it.as_str()));
-        found.extend(odd.map(|it| path.start() + it.start()..path.start() + it.end()));
+        let odd = odd.filter(|letters| !WORDS.is_match(letters.as_str()) || CONSONANTS.is_match(letters.as_str()));
+        found.extend(odd.map(|letters| path.start() + letters.start()..path.start() + letters.end()));
     }
     // A field that is only called `key` names a job or a lock more often than a secret.
     let is_secret = |name: &str| is_secret_name(name) && !name.eq_ignore_ascii_case("key");
-    let named = NAMED.captures_iter(text).filter(|it| is_secret(&it[1]));
-    found.extend(named.filter_map(|it| Some(it.get(2)?.range())));
+    let named = NAMED.captures_iter(text).filter(|captures| is_secret(&captures[1]));
+    found.extend(named.filter_map(|captures| Some(captures.get(2)?.range())));
     found
 }
 
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn words_are_no_tokens() {
-        let found = |text: &'static str| tokens(text).into_iter().map(|it| &text[it]).collect::<Vec<_>>();
+        let found = |text: &'static str| tokens(text).into_iter().map(|range| &text[range]).collect::<Vec<_>>();
         for (text, token) in [
             ("POST chat.test/services/T01/MADEUPMADEUP {}", "MADEUPMADEUP"),
             (

@@ -71,16 +71,16 @@ impl<'a> Activity<'a> {
     pub fn new(id: usize, service_recording: ServiceRecording<'a>, locks: &BTreeSet<&str>) -> Option<Activity<'a>> {
         let track = &service_recording.tracks.all[id];
         let doubtful = service_recording.doubtful_times();
-        let counts = |it: &Sample| {
+        let counts = |sample: &Sample| {
             !doubtful
                 .iter()
-                .any(|(host, time)| *host == it.host && time.contains(&it.time))
+                .any(|(host, time)| *host == sample.host && time.contains(&sample.time))
         };
         let hits: Vec<_> = track.hits.iter().filter(|hit| counts(&hit.sample)).collect();
         let samples: Vec<_> = hits.iter().map(|&hit| &*hit.sample).collect();
         let first = samples.first()?.host;
         let is_fault_free = |pair: &&[&Sample]| {
-            let is_between = |it: &Episode| (pair[0].time..=pair[1].time).contains(&it.start);
+            let is_between = |episode: &Episode| (pair[0].time..=pair[1].time).contains(&episode.start);
             pair[1].time < service_recording.fault_free_until()
                 || (pair[0].host == pair[1].host && !service_recording.episodes.iter().any(is_between))
         };
@@ -121,7 +121,7 @@ impl<'a> Activity<'a> {
     /// Returns the jobs, if several replicas have done one of them before any fault.
     pub fn twice(&self) -> Option<&Values<'a>> {
         let best = self.values.first().filter(|_| !self.is_locking && !self.is_error);
-        best.filter(|it| it.meaning == Meaning::Twice)
+        best.filter(|values| values.meaning == Meaning::Twice)
     }
 
     /// Returns `false` if the replicas only repeat the same jobs one after the other, as they can do with migrations.
@@ -136,13 +136,13 @@ impl<'a> Activity<'a> {
     }
 
     pub fn hosts(&self) -> BTreeSet<Name> {
-        self.samples.iter().map(|it| it.host).collect()
+        self.samples.iter().map(|sample| sample.host).collect()
     }
 
     pub fn fault_free(&self, service_recording: ServiceRecording) -> &[&'a Sample] {
         &self.samples[..self
             .samples
-            .partition_point(|it| it.time < service_recording.fault_free_until())]
+            .partition_point(|sample| sample.time < service_recording.fault_free_until())]
     }
 
     pub fn last(&self) -> &'a Sample {
@@ -155,22 +155,26 @@ impl<'a> Activity<'a> {
             let own: Vec<_> = self
                 .samples
                 .iter()
-                .filter(|it| it.host == *host)
-                .map(|it| it.time)
+                .filter(|sample| sample.host == *host)
+                .map(|sample| sample.time)
                 .collect();
             // A standby also repeats what it does at each change of its role.
-            let is_one_reign =
-                |a: &Nanos, b: &Nanos| !service_recording.episodes.iter().any(|it| (*a..*b).contains(&it.start));
+            let is_one_reign = |a: &Nanos, b: &Nanos| {
+                !service_recording
+                    .episodes
+                    .iter()
+                    .any(|episode| (*a..*b).contains(&episode.start))
+            };
             own.chunk_by(is_one_reign)
                 .any(|run| run[run.len() - 1] > run[0] + BURST)
         };
-        let is_first_process = |it: &&&Sample| {
+        let is_first_process = |sample: &&&Sample| {
             !service_recording
                 .episodes
                 .iter()
-                .any(|own| own.target == it.host && own.start < it.time)
+                .any(|own| own.target == sample.host && own.start < sample.time)
         };
-        let is_recent = |it: &&Sample| it.time + self.period * 2 + BURST > service_recording.fault_free_until();
+        let is_recent = |sample: &&Sample| sample.time + self.period * 2 + BURST > service_recording.fault_free_until();
         let is_repeated =
             self.hosts().iter().any(repeats) || (self.period > STARTS && self.fault_free(service_recording).len() > 1);
         is_repeated && self.samples.iter().rfind(is_first_process).is_some_and(is_recent)
@@ -178,7 +182,7 @@ impl<'a> Activity<'a> {
 
     fn classify(&self, goes_on: bool, service_recording: ServiceRecording) -> Behaviour {
         let is_exclusive = service_recording.is_exclusive(&self.samples);
-        let best = self.values.first().map(|it| it.meaning);
+        let best = self.values.first().map(|values| values.meaning);
         let hosts = self.hosts().len();
         let began_fault_free = !self.fault_free(service_recording).is_empty();
         match () {
@@ -209,7 +213,7 @@ impl<'a> Activity<'a> {
 
     /// Returns `true` if each replica goes through all values on its own timer, as it does with a heartbeat.
     fn is_routine(&self, jobs: &Values, service_recording: ServiceRecording) -> bool {
-        let is_of_one_host = |own: &Vec<&Sample>| own.iter().all(|it| it.host == own[0].host);
+        let is_of_one_host = |own: &Vec<&Sample>| own.iter().all(|sample| sample.host == own[0].host);
         let users = jobs.fault_free_users(service_recording);
         self.has_own_timers(service_recording, false)
             && users.values().filter(|own| is_of_one_host(own)).count() * 2 < users.len()
@@ -220,18 +224,25 @@ impl<'a> Activity<'a> {
     fn has_own_timers(&self, service_recording: ServiceRecording, needs_fault: bool) -> bool {
         let fault = service_recording.episodes.first();
         let keeps_rhythm = |host: &Name| {
-            let own = self.samples.iter().filter(|it| it.host == *host).map(|it| it.time);
-            let own = own.filter(|time| fault.is_none_or(|it| *time < it.healed));
+            let own = self
+                .samples
+                .iter()
+                .filter(|sample| sample.host == *host)
+                .map(|sample| sample.time);
+            let own = own.filter(|time| fault.is_none_or(|episode| *time < episode.healed));
             let is_tested = own
                 .clone()
                 .filter(|time| *time > service_recording.fault_free_until())
                 .count()
                 > 1;
-            fault.is_some_and(|it| it.target == *host) || (is_regular(own) && (is_tested || !needs_fault))
+            fault.is_some_and(|episode| episode.target == *host) || (is_regular(own) && (is_tested || !needs_fault))
         };
         // Workers that poll a long queue keep their rhythm as well. Their jobs are no times of the day.
-        let is_time = |it: &Values| {
-            it.seen[0].1.contains(':') || values::bare(it.seen[0].1).parse::<u32>().is_ok_and(|it| it > 1 << 30)
+        let is_time = |values: &Values| {
+            values.seen[0].1.contains(':')
+                || values::bare(values.seen[0].1)
+                    .parse::<u32>()
+                    .is_ok_and(|number| number > 1 << 30)
         };
         self.hosts().len() == service_recording.view.hosts.len()
             && service_recording.view.hosts.iter().all(keeps_rhythm)
@@ -239,7 +250,7 @@ impl<'a> Activity<'a> {
     }
 
     fn is_steady(&self, service_recording: ServiceRecording) -> bool {
-        is_regular(self.fault_free(service_recording).iter().map(|it| it.time))
+        is_regular(self.fault_free(service_recording).iter().map(|sample| sample.time))
     }
 
     pub fn is_pooled(&self) -> bool {
@@ -253,22 +264,25 @@ impl<'a> Activity<'a> {
 
     /// Returns the first sample with which another replica has continued the work of the leader of `episode`.
     pub fn successor(&self, episode: &Episode) -> Option<&'a Sample> {
-        let key = self.values.first().filter(|it| it.meaning == Meaning::Key);
+        let key = self.values.first().filter(|values| values.meaning == Meaning::Key);
         let (before, after) = self
             .track
             .hits
-            .split_at(self.track.hits.partition_point(|it| it.sample.time < episode.start));
+            .split_at(self.track.hits.partition_point(|hit| hit.sample.time < episode.start));
         let key_of = |hit| key.and_then(|key| self.track.value(hit, key.slot));
-        let own = key_of(before.iter().rfind(|it| it.sample.host == episode.leader)?);
+        let own = key_of(before.iter().rfind(|hit| hit.sample.host == episode.leader)?);
         let next = after
             .iter()
-            .find(|&it| it.sample.host != episode.leader && key_of(it) == own)?;
-        Some(&*next.sample).filter(|it| it.time < episode.end)
+            .find(|&hit| hit.sample.host != episode.leader && key_of(hit) == own)?;
+        Some(&*next.sample).filter(|sample| sample.time < episode.end)
     }
 
     /// Returns the fault after which nobody has continued.
     pub fn stopped_by<'s>(&self, service_recording: ServiceRecording<'s>) -> Option<&'s Episode> {
-        let first = service_recording.episodes.first().filter(|it| ends_leader(it))?;
+        let first = service_recording
+            .episodes
+            .first()
+            .filter(|episode| ends_leader(episode))?;
         let was_active = self.fault_free(service_recording).last()?.host == first.leader;
         let had_time = first.end.min(service_recording.view.now()) > first.start + self.period * 2;
         let is_resumed = self.behaviour == Behaviour::Moves || self.successor(first).is_some();
@@ -282,49 +296,54 @@ impl<'a> Activity<'a> {
         let all = locks.clone();
         // Each replica can register itself with a key of its own.
         let is_registration = |own: &Grant| {
-            let alike = all.iter().filter(|it| family(&it.key) == family(&own.key));
-            alike.map(|it| it.holder).collect::<BTreeSet<_>>().len() == service_recording.view.hosts.len()
+            let alike = all.iter().filter(|lock| family(&lock.key) == family(&own.key));
+            alike.map(|lock| lock.holder).collect::<BTreeSet<_>>().len() == service_recording.view.hosts.len()
         };
-        locks.retain(|it| {
+        locks.retain(|lock| {
             fault_free
                 .iter()
-                .any(|own| it.holder.is_none_or(|host| host == own.host))
+                .any(|own| lock.holder.is_none_or(|host| host == own.host))
         });
-        locks.retain(|it| self.behaviour == Behaviour::Keyed || !is_registration(it));
+        locks.retain(|lock| self.behaviour == Behaviour::Keyed || !is_registration(lock));
         locks
     }
 
     /// Returns `true` if the replica takes a lock anew for each repetition, so that another one can win the next time.
     pub fn wins_each_turn(&self, service_recording: ServiceRecording) -> bool {
         let fault_free = self.fault_free(service_recording);
-        let is_own = |it: &&Grant| {
+        let is_own = |grant: &&Grant| {
             fault_free
                 .last()
-                .is_some_and(|last| it.explains((last.time, last.host)))
+                .is_some_and(|last| grant.explains((last.time, last.host)))
         };
         self.locks(service_recording).is_empty()
             && service_recording
                 .view
                 .grants()
                 .filter(is_own)
-                .any(|it| service_recording.recurs(it))
+                .any(|grant| service_recording.recurs(grant))
     }
 
     /// Returns the value that the plan should capture. One replica can win each job of a pool, so that it looks like a
     /// leader. It then has no lasting lock, and competes again for each job.
     pub fn proposed_value(&self, all: &[Activity], service_recording: ServiceRecording) -> Option<&Values<'a>> {
         let best = self.values.first().filter(|_| !self.is_turn)?;
-        let is_claim = |it: &Activity| {
-            it.is_locking
-                && !it.track.is_line
-                && it
+        let is_claim = |activity: &Activity| {
+            activity.is_locking
+                && !activity.track.is_line
+                && activity
                     .fault_free(service_recording)
                     .len()
                     .abs_diff(self.fault_free(service_recording).len())
                     <= 1
         };
-        let competes =
-            || service_recording.view.grants().any(|it| service_recording.recurs(it)) || all.iter().any(is_claim);
+        let competes = || {
+            service_recording
+                .view
+                .grants()
+                .any(|grant| service_recording.recurs(grant))
+                || all.iter().any(is_claim)
+        };
         let is_proposed = match self.behaviour {
             _ if self.twice().is_some() => true,
             Behaviour::Keyed | Behaviour::Pool => true,

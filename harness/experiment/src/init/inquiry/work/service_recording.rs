@@ -24,14 +24,21 @@ pub fn family(key: &str) -> &str {
 
 impl<'a> ServiceRecording<'a> {
     pub fn fault_free_until(self) -> Nanos {
-        self.episodes.first().map_or(self.view.now() + Nanos(1), |it| it.start)
+        self.episodes
+            .first()
+            .map_or(self.view.now() + Nanos(1), |episode| episode.start)
     }
 
     /// Returns the times in which an old leader lived on. What it does then can be the bug that a run must find.
     pub fn doubtful_times(self) -> Vec<(Name, Range<Nanos>)> {
         let of_episode = |own: &Episode| {
-            let ends = |it: &&Episode| ends_leader(it) && it.leader == own.leader && it.start >= own.start;
-            let end = self.episodes.iter().find(ends).map_or(Nanos::MAX, |it| it.healed);
+            let ends =
+                |episode: &&Episode| ends_leader(episode) && episode.leader == own.leader && episode.start >= own.start;
+            let end = self
+                .episodes
+                .iter()
+                .find(ends)
+                .map_or(Nanos::MAX, |episode| episode.healed);
             (own.leader, own.start..end)
         };
         self.episodes.iter().map(of_episode).collect()
@@ -41,7 +48,7 @@ impl<'a> ServiceRecording<'a> {
     pub fn is_exclusive(self, samples: &[&Sample]) -> bool {
         let changes: Vec<_> = samples.windows(2).filter(|pair| pair[0].host != pair[1].host).collect();
         let causes = |time: Nanos| {
-            let steps = self.episodes.iter().flat_map(|it| [it.start, it.healed]);
+            let steps = self.episodes.iter().flat_map(|episode| [episode.start, episode.healed]);
             steps.filter(|step| *step < time).count()
         };
         changes.iter().enumerate().all(|(n, pair)| n < causes(pair[1].time))
@@ -55,17 +62,17 @@ impl<'a> ServiceRecording<'a> {
         let held = self
             .view
             .grants()
-            .filter(|it| it.is_held_at(end) && keys.contains(it.key.as_str()));
-        held.filter(|it| !self.recurs(it)).collect()
+            .filter(|grant| grant.is_held_at(end) && keys.contains(grant.key.as_str()));
+        held.filter(|grant| !self.recurs(grant)).collect()
     }
 
     /// Returns `true` if locks like this one are granted again and again without a fault.
     pub fn recurs(self, grant: &Grant) -> bool {
         let end = self.fault_free_until();
         let own = family(&grant.key);
-        let is_alike = |it: &&Grant| it.key == grant.key || (it.ttl.is_some() && it.key.starts_with(own));
-        let fault_free = self.view.grants().take_while(|it| it.start.1 < end);
-        let times: Vec<_> = fault_free.filter(is_alike).map(|it| it.start.1).collect();
+        let is_alike = |other: &&Grant| other.key == grant.key || (other.ttl.is_some() && other.key.starts_with(own));
+        let fault_free = self.view.grants().take_while(|grant| grant.start.1 < end);
+        let times: Vec<_> = fault_free.filter(is_alike).map(|grant| grant.start.1).collect();
         matches!(times[..], [first, .., last] if last - first > end - last)
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn slots(statement_pattern: &Regex, example: &str, is_line: bool) -> 
             .filter_map(|pair| of_token(statement_pattern, example, pair, is_line)),
     );
     let whole = Slot::new("the statement", &format!("(?P<key>{statement_pattern}.*)")).filter(|_| !is_line);
-    found.extend(whole.map(|it| Slot { is_whole: true, ..it }));
+    found.extend(whole.map(|slot| Slot { is_whole: true, ..slot }));
     found
 }
 
@@ -92,7 +92,7 @@ fn skeleton(text: &str, is_line: bool) -> String {
         true => without_values(text),
         false => STRING
             .split(text)
-            .map(|it| spaced(&without_values(it)))
+            .map(|part| spaced(&without_values(part)))
             .collect::<Vec<_>>()
             .join(STRING.as_str()),
     }
@@ -132,7 +132,7 @@ fn of_token(statement_pattern: &Regex, text: &str, pair: &[Match], is_line: bool
     });
     let before = text
         .get(own.start()..token.start())
-        .filter(|it| it.len() <= MAX_CONTEXT);
+        .filter(|context| context.len() <= MAX_CONTEXT);
     let literal = before.map(|before| {
         let anchor = if statement_pattern.as_str().starts_with('^') {
             "^"
@@ -150,7 +150,7 @@ fn of_token(statement_pattern: &Regex, text: &str, pair: &[Match], is_line: bool
     let mut slots = labelled
         .into_iter()
         .chain(literal)
-        .filter_map(|it| Slot::new(name, &without_tokens(&it, text)));
+        .filter_map(|pattern| Slot::new(name, &without_tokens(&pattern, text)));
     slots.find(|slot| {
         slot.find(text)
             .is_some_and(|found| found.start() == token.start() && found.end() >= token.end())
@@ -175,7 +175,11 @@ fn columns(statement_pattern: &Regex, text: &str) -> Vec<Slot> {
         let pattern = format!("{statement_pattern}.*?{}{skipped}(?P<key>{value})", escape(&head[2]));
         Slot::new(name, &pattern).filter(|slot| slot.find(text).is_some())
     };
-    let name = |n: usize| names.get(n).map_or(format!("column {}", n + 1), |it| it.trim().into());
+    let name = |n: usize| {
+        names
+            .get(n)
+            .map_or(format!("column {}", n + 1), |name| name.trim().into())
+    };
     let mut found: Vec<_> = (0..MAX_SLOTS).map_while(|n| slot(n, &name(n), COLUMN)).collect();
     for n in 1..found.len() {
         let both = format!("{} and {}", name(n - 1), name(n));

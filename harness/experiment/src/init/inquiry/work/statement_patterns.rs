@@ -30,7 +30,7 @@ pub(super) fn of_line(line: &str) -> Vec<String> {
     let phrases = [Phrase::whole(&LINE_VALUE.replace_all(&text, "\t")), Phrase::whole(line)];
     let mut statement_patterns: Vec<_> = phrases
         .iter()
-        .filter(|it| !it.is_empty())
+        .filter(|phrase| !phrase.is_empty())
         .map(Phrase::pattern)
         .collect();
     statement_patterns.dedup();
@@ -47,8 +47,12 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
             escape(text.chars().take(MAX_PREFIX).collect::<String>().trim_end())
         )
     };
-    let values = LITERAL.find(line).map(|it| it.range()).into_iter().chain(tokens(line));
-    let constant = prefix(&line[..values.map(|it| it.start).min().unwrap_or(line.len())]);
+    let values = LITERAL
+        .find(line)
+        .map(|literal| literal.range())
+        .into_iter()
+        .chain(tokens(line));
+    let constant = prefix(&line[..values.map(|range| range.start).min().unwrap_or(line.len())]);
     let mut statement_patterns = match (request.protocol, &words[..]) {
         (WriteProtocol::Redis, ["EVALSHA", hash, _, key]) => {
             vec![
@@ -69,7 +73,10 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
         _ => {
             let kind = request.kind.split(" (").next().unwrap_or_default();
             let name = kind.rsplit(' ').next().filter(|name| line.contains(name));
-            let usual = match (line.get(..kind.len()).filter(|it| it.eq_ignore_ascii_case(kind)), name) {
+            let usual = match (
+                line.get(..kind.len()).filter(|start| start.eq_ignore_ascii_case(kind)),
+                name,
+            ) {
                 (Some(start), _) => format!(r"{}\b", prefix(start)),
                 (_, Some(name)) => format!(r"{}.*\b{}\b", prefix(words[0]), escape(name)),
                 _ => prefix(words[0]),
@@ -90,7 +97,10 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
 fn target(place: &str) -> String {
     let mut pattern = String::new();
     let mut end = 0;
-    for value in SEGMENT.find_iter(place).filter(|it| !FIXED.is_match(it.as_str())) {
+    for value in SEGMENT
+        .find_iter(place)
+        .filter(|segment| !FIXED.is_match(segment.as_str()))
+    {
         // The word in `invoice-17` is constant, and the letters of a hexadecimal id are not.
         let word = value
             .as_str()

@@ -80,7 +80,7 @@ impl Track {
 
     fn catch_up(&mut self, samples: &[Arc<Sample>]) {
         let new = samples[self.read..].iter();
-        for sample in new.filter(|it| it.is_line == self.is_line && self.regex.is_match(&it.text)) {
+        for sample in new.filter(|sample| sample.is_line == self.is_line && self.regex.is_match(&sample.text)) {
             let sample = sample.clone();
             let values = OnceCell::new();
             match sample.is_refused {
@@ -119,8 +119,8 @@ impl Tracks {
             host,
             text: text.into(),
             is_line: request.is_none(),
-            is_refused: request.is_some_and(|it| it.outcome == WriteOutcome::Fail),
-            change: request.and_then(|it| it.change),
+            is_refused: request.is_some_and(|request| request.outcome == WriteOutcome::Fail),
+            change: request.and_then(|request| request.change),
         };
         for (time, host, line) in view.lines().skip(self.read.0) {
             self.read.0 += 1;
@@ -167,7 +167,9 @@ impl Tracks {
             *count += 1;
             let is_due = match position {
                 0 => *count == 2,
-                _ => *count == VARIANT_SAMPLES && self.all.iter().filter(|it| it.is_variant).count() < MAX_VARIANTS,
+                _ => {
+                    *count == VARIANT_SAMPLES && self.all.iter().filter(|track| track.is_variant).count() < MAX_VARIANTS
+                }
             };
             if is_due && self.all.len() < MAX_TRACKS {
                 self.follow(&statement_pattern, sample.is_line, position > 0);
@@ -178,7 +180,7 @@ impl Tracks {
 
     /// Returns the position of the track of `pattern`, or `None` if the pattern is invalid.
     pub fn follow(&mut self, pattern: &str, is_line: bool, is_variant: bool) -> Option<usize> {
-        let is_same = |it: &Track| it.is_line == is_line && it.regex.as_str() == pattern;
+        let is_same = |track: &Track| track.is_line == is_line && track.regex.as_str() == pattern;
         self.all.iter().position(is_same).or_else(|| {
             self.all.push(Track {
                 regex: Regex::new(pattern).ok()?,
@@ -204,8 +206,8 @@ impl Tracks {
             let plain = self
                 .all
                 .iter()
-                .filter(|it| it.regex.captures_len() == 1 && !it.is_variant);
-            for track in plain.filter(|it| it.regex.as_str().contains(&name)) {
+                .filter(|track| track.regex.captures_len() == 1 && !track.is_variant);
+            for track in plain.filter(|track| track.regex.as_str().contains(&name)) {
                 let pattern = track.regex.as_str().replacen(&name, r"(?P<key>[\w-]+)", 1);
                 *joined.entry((pattern, track.is_line)).or_default() += 1;
             }

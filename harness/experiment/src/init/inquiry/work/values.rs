@@ -67,10 +67,11 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], service_recording: Serv
         let before = place.regex.as_str().split("(?P<key>").next().unwrap_or_default();
         let meaning = meaning(&seen, track.is_line && precedes_job_id(before), service_recording);
         let is_needed = |part: &usize| {
-            let is_partial = |it: &Values| !matches!(it.meaning, Meaning::Job | Meaning::Unique) && !is_clock(&it.seen);
+            let is_partial =
+                |values: &Values| !matches!(values.meaning, Meaning::Job | Meaning::Unique) && !is_clock(&values.seen);
             found
                 .iter()
-                .any(|it| it.slot == *part && is_partial(it) && !names_host(&it.seen))
+                .any(|values| values.slot == *part && is_partial(values) && !names_host(&values.seen))
         };
         let is_unique = matches!(meaning, Meaning::Job | Meaning::Unique);
         if (is_marked || !names_host(&seen)) && place.parts.is_none_or(|parts| is_unique && parts.iter().all(is_needed))
@@ -84,8 +85,9 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], service_recording: Serv
         }
     }
     // A tick that was queued twice has two serial numbers.
-    let is_tick = |it: &Values| usual_step(it.seen.iter().map(|it| bare(it.1))).is_some_and(|step| step > 1);
-    found.sort_by_cached_key(|it| (it.meaning, !is_tick(it)));
+    let is_tick =
+        |values: &Values| usual_step(values.seen.iter().map(|sighting| bare(sighting.1))).is_some_and(|step| step > 1);
+    found.sort_by_cached_key(|values| (values.meaning, !is_tick(values)));
     found
 }
 
@@ -95,7 +97,7 @@ impl<'a> Values<'a> {
         users(
             &self.seen[..self
                 .seen
-                .partition_point(|it| it.0.time < service_recording.fault_free_until())],
+                .partition_point(|sighting| sighting.0.time < service_recording.fault_free_until())],
         )
     }
 
@@ -104,7 +106,7 @@ impl<'a> Values<'a> {
         let users = self.fault_free_users(service_recording);
         let repeated: Vec<_> = users.iter().filter(|(_, own)| hosts(own) > 1).collect();
         let (value, own) = repeated.iter().min_by_key(|(_, own)| own[0].time)?;
-        let names = splitbrain_core::name::format_list(own.iter().map(|it| it.host).collect::<BTreeSet<_>>());
+        let names = splitbrain_core::name::format_list(own.iter().map(|sample| sample.host).collect::<BTreeSet<_>>());
         Some(match repeated.len() {
             1 => format!("{names} ran the same job {value:.40}"),
             count => format!(
@@ -124,15 +126,15 @@ fn users<'a>(seen: &[(&'a Sample, &'a str)]) -> BTreeMap<&'a str, Vec<&'a Sample
 }
 
 fn hosts(samples: &[&Sample]) -> usize {
-    samples.iter().map(|it| it.host).collect::<BTreeSet<_>>().len()
+    samples.iter().map(|sample| sample.host).collect::<BTreeSet<_>>().len()
 }
 
 /// Returns `true` if several replicas have sent the requests before any fault, and none of them twice.
 fn is_repetition(seen: &[(&Sample, &str)], service_recording: ServiceRecording) -> bool {
     let fault_free: Vec<_> = seen
         .iter()
-        .map(|it| it.0)
-        .filter(|it| it.time < service_recording.fault_free_until())
+        .map(|sighting| sighting.0)
+        .filter(|sample| sample.time < service_recording.fault_free_until())
         .collect();
     fault_free.len() > 1 && hosts(&fault_free) == fault_free.len()
 }
@@ -148,29 +150,33 @@ fn ran_twice(
 ) -> bool {
     let users = own.fault_free_users(service_recording);
     let values = users.keys().copied();
-    let has = |meaning| all.iter().any(|it| it.meaning == meaning);
+    let has = |meaning| all.iter().any(|values| values.meaning == meaning);
     // Where a lock decides each job, the replicas that do not get it can log the job too.
     let has_lock = |&(own, value): &(&Sample, &str)| {
         service_recording
             .view
             .grants()
-            .any(|it| contains_word(&it.key, value) && it.explains((own.time, own.host)))
+            .any(|grant| contains_word(&grant.key, value) && grant.explains((own.time, own.host)))
     };
-    let is_job_line = || match service_recording.view.grants().any(|it| service_recording.recurs(it)) {
-        true => own.seen.iter().filter(|it| has_lock(it)).count() * 2 > own.seen.len(),
+    let is_job_line = || match service_recording
+        .view
+        .grants()
+        .any(|grant| service_recording.recurs(grant))
+    {
+        true => own.seen.iter().filter(|sighting| has_lock(sighting)).count() * 2 > own.seen.len(),
         false => names_job(&message(track.example())),
     };
     let is_work = || track.adds() || (track.is_line && is_job_line());
-    if users.len() < 2 || users.values().all(|it| hosts(it) == 1) || is_clock(&own.seen) || !is_work() {
+    if users.len() < 2 || users.values().all(|samples| hosts(samples) == 1) || is_clock(&own.seen) || !is_work() {
         return false;
     }
-    let is_once_each = users.values().all(|it| hosts(it) == it.len());
-    let are_numbered = values.clone().all(|it| it.contains(|c: char| c.is_ascii_digit()));
+    let is_once_each = users.values().all(|samples| hosts(samples) == samples.len());
+    let are_numbered = values.clone().all(|value| value.contains(|c: char| c.is_ascii_digit()));
     let is_named = match usual_step(values.clone()) {
         // The jobs of one second share their time.
-        Some(1) if values.clone().all(|it| it.contains(':')) => !has(Meaning::Job) && !has(Meaning::Unique),
+        Some(1) if values.clone().all(|value| value.contains(':')) => !has(Meaning::Job) && !has(Meaning::Unique),
         Some(_) => true,
-        None if is_once_each && users.values().all(|it| it.len() > 1) => are_numbered,
+        None if is_once_each && users.values().all(|samples| samples.len() > 1) => are_numbered,
         None => are_numbered && values.clone().all(is_id),
     };
     let mut counts = BTreeMap::<_, usize>::new();
@@ -189,12 +195,15 @@ fn is_id(value: &str) -> bool {
 }
 
 fn names_lock(value: &str, service_recording: ServiceRecording) -> bool {
-    service_recording.view.grants().any(|it| contains_word(&it.key, value))
+    service_recording
+        .view
+        .grants()
+        .any(|grant| contains_word(&grant.key, value))
 }
 
 /// Returns `true` if each leader has repeated one number, and each successor has a higher one.
 fn is_token(seen: &[(&Sample, &str)]) -> bool {
-    let number = |it: &(&Sample, &str)| bare(it.1).trim().parse::<u64>().ok();
+    let number = |sighting: &(&Sample, &str)| bare(sighting.1).trim().parse::<u64>().ok();
     let fits = |pair: &[(&Sample, &str)]| match (number(&pair[0]), number(&pair[1])) {
         (Some(old), Some(new)) if pair[0].0.host != pair[1].0.host => old < new,
         (Some(old), Some(new)) => old <= new,
@@ -210,7 +219,8 @@ fn names_host(seen: &[(&Sample, &str)]) -> bool {
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_alphanumeric()).filter(|it| !it.is_empty())
+    text.split(|c: char| !c.is_alphanumeric())
+        .filter(|word| !word.is_empty())
 }
 
 /// Returns a value of SQL without its quotes and its cast.
@@ -224,26 +234,28 @@ pub fn bare(value: &str) -> &str {
 /// `is_job_id` says that the words before the value call it the id of a job.
 fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, service_recording: ServiceRecording) -> Meaning {
     let users = users(seen);
-    let is_fault_free = |it: &&&Sample| it.time < service_recording.fault_free_until();
+    let is_fault_free = |sample: &&&Sample| sample.time < service_recording.fault_free_until();
     // The job that a fault interrupts can run again. A counter of each process repeats more values.
-    let is_unique = users.values().all(|it| it.iter().filter(is_fault_free).count() < 2)
+    let is_unique = users
+        .values()
+        .all(|samples| samples.iter().filter(is_fault_free).count() < 2)
         && seen.len() - users.len() <= service_recording.episodes.len().min(1)
         && (users[bare(seen[0].1)].len() == 1 || seen.len() < 3);
     // The producer of a queue creates each id, so it would not repeat one even without a lock.
     let is_known_elsewhere = |&(own, value): &(&Sample, &str)| {
         let id = bare(value);
         let mut all = service_recording.tracks.samples.iter();
-        is_id(id) && all.any(|it| it.host != own.host && it.time < own.time && it.text.contains(id))
+        is_id(id) && all.any(|sample| sample.host != own.host && sample.time < own.time && sample.text.contains(id))
     };
     // Of frequent work, only the first samples are complete.
-    let first_values = || seen.iter().take(MAX_HITS / 2).map(|it| bare(it.1));
-    let is_once_each = |it: &Vec<&Sample>| hosts(it) == it.len();
+    let first_values = || seen.iter().take(MAX_HITS / 2).map(|sighting| bare(sighting.1));
+    let is_once_each = |samples: &Vec<&Sample>| hosts(samples) == samples.len();
     let is_sequence = usual_step(users.keys().copied())
         .or_else(|| usual_step(first_values()))
         .is_some();
     // A leader can create the ids itself.
-    let is_shared = !service_recording.is_exclusive(&seen.iter().map(|it| it.0).collect::<Vec<_>>());
-    let has_locks = || users.len() > 2 && first_values().all(|it| names_lock(it, service_recording));
+    let is_shared = !service_recording.is_exclusive(&seen.iter().map(|sighting| sighting.0).collect::<Vec<_>>());
+    let has_locks = || users.len() > 2 && first_values().all(|value| names_lock(value, service_recording));
     match () {
         () if is_clock(seen) => Meaning::Other,
         () if is_unique && (is_sequence || (is_job_id && is_shared) || has_locks()) => Meaning::Job,
@@ -259,17 +271,19 @@ fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, service_recording: Service
 fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, service_recording: ServiceRecording) -> bool {
     let owner = |own: &Vec<&Sample>| {
         own.first()
-            .filter(|it| it.time < service_recording.fault_free_until())
-            .map(|it| it.host)
+            .filter(|sample| sample.time < service_recording.fault_free_until())
+            .map(|sample| sample.host)
     };
     let locks = service_recording.lasting_locks();
     let is_in_name = |value: &&str| {
         locks
             .iter()
-            .any(|it| words(value).all(|own| words(&it.key).any(|it| it == own)))
+            .any(|lock| words(value).all(|own| words(&lock.key).any(|word| word == own)))
     };
     let is_spread = users.values().filter_map(owner).collect::<BTreeSet<_>>().len() > 1;
-    let has_moved = users.values().any(|own| own.iter().any(|it| it.host != own[0].host));
+    let has_moved = users
+        .values()
+        .any(|own| own.iter().any(|sample| sample.host != own[0].host));
     let lasts = |own: &Vec<&Sample>| own[own.len() - 1].time > own[0].time + Nanos::secs(1);
     // Locks can have only numbers.
     let has_locks = users.keys().all(is_in_name)
@@ -284,12 +298,13 @@ fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, service_recording: ServiceReco
 /// Returns `true` for fractions, as in times and durations, and for milliseconds since 1970. The times of a schedule
 /// are whole seconds apart.
 fn is_clock(seen: &[(&Sample, &str)]) -> bool {
-    let is_planned = usual_step(seen.iter().map(|it| bare(it.1))).is_some_and(|step| step.is_multiple_of(1000));
+    let is_planned =
+        usual_step(seen.iter().map(|sighting| bare(sighting.1))).is_some_and(|step| step.is_multiple_of(1000));
     let is_reading = |value: &str| match value.split_once('.') {
         Some((whole, rest)) if whole.ends_with(|c: char| c.is_ascii_digit()) => {
             rest.chars().take_while(char::is_ascii_digit).any(|digit| digit != '0')
         }
-        _ => value.len() == 13 && !is_planned && value.parse::<u64>().is_ok_and(|it| !it.is_multiple_of(100)),
+        _ => value.len() == 13 && !is_planned && value.parse::<u64>().is_ok_and(|number| !number.is_multiple_of(100)),
     };
     seen.iter().filter(|(_, value)| is_reading(bare(value))).count() * 2 > seen.len()
 }

@@ -49,13 +49,19 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
         return false;
     }
     let turns = turns(own, service_recording);
-    let claims = all.iter().filter(|it| it.is_locking && !it.track.is_line);
-    let claims: Vec<_> = claims.flat_map(|it| it.fault_free(service_recording)).collect();
-    let alternates = turns.windows(2).filter(|it| it[0][0].host != it[1][0].host).count() >= 3;
+    let claims = all
+        .iter()
+        .filter(|activity| activity.is_locking && !activity.track.is_line);
+    let claims: Vec<_> = claims.flat_map(|claim| claim.fault_free(service_recording)).collect();
+    let alternates = turns
+        .windows(2)
+        .filter(|pair| pair[0][0].host != pair[1][0].host)
+        .count()
+        >= 3;
     let recurring = service_recording
         .view
         .grants()
-        .filter(|it| service_recording.recurs(it))
+        .filter(|grant| service_recording.recurs(grant))
         .count();
     // A leader renews its lease between its turns too.
     let is_enclosed = |pair: &[Turn]| {
@@ -64,7 +70,7 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
         let has_claim = |from, to| {
             claims
                 .iter()
-                .any(|it| it.host == host && (from..=to).contains(&it.time))
+                .any(|claim| claim.host == host && (from..=to).contains(&claim.time))
         };
         has_claim(*near.start(), pair[0][0].time)
             && has_claim(pair[0][0].time, *near.end())
@@ -96,7 +102,7 @@ pub fn is_settled(own: &Activity, service_recording: ServiceRecording) -> bool {
     let turns = turns(own, service_recording);
     let has_ended = turns
         .last()
-        .is_some_and(|it| service_recording.view.now() > *surroundings(it, own).end());
+        .is_some_and(|turn| service_recording.view.now() > *surroundings(turn, own).end());
     match own.period > RARE {
         true => has_ended && (period(&turns, own).is_some() || turns.len() > 5),
         false => turns.len() > 8,
@@ -106,32 +112,44 @@ pub fn is_settled(own: &Activity, service_recording: ServiceRecording) -> bool {
 /// Returns `true` if a lock may be that of a rare turn, whose end or whose repetition is still to come.
 pub fn may_recur(all: &[Activity], service_recording: ServiceRecording) -> bool {
     let has_work = |from: Nanos, to: Nanos| {
-        let writes = all.iter().filter(|it| !it.is_locking && !it.track.is_line);
+        let writes = all
+            .iter()
+            .filter(|activity| !activity.is_locking && !activity.track.is_line);
         writes
-            .flat_map(|it| &it.samples)
-            .any(|it| (from..to).contains(&it.time))
+            .flat_map(|write| &write.samples)
+            .any(|sample| (from..to).contains(&sample.time))
     };
-    let is_rare_turn = service_recording.view.grants().last().is_some_and(|it| match it.end {
-        Nanos::MAX => it.is_permanent && service_recording.view.now() < it.start.1 + USUAL_TIMEOUT,
-        end => !service_recording.recurs(it) && has_work(it.start.1, end),
-    });
-    is_rare_turn && !all.iter().any(|it| is_at_start(it, all, service_recording))
+    let is_rare_turn = service_recording
+        .view
+        .grants()
+        .last()
+        .is_some_and(|grant| match grant.end {
+            Nanos::MAX => grant.is_permanent && service_recording.view.now() < grant.start.1 + USUAL_TIMEOUT,
+            end => !service_recording.recurs(grant) && has_work(grant.start.1, end),
+        });
+    is_rare_turn && !all.iter().any(|activity| is_at_start(activity, all, service_recording))
 }
 
 /// Returns a pattern for the read of the written object that precedes most writes. A read before the lock is no begin.
 fn preceding_read(own: &Activity, service_recording: ServiceRecording) -> Option<String> {
     let head: String = own.track.example().split_inclusive(' ').take(3).collect();
-    let is_own = |it: &StepEvent| !it.object().is_empty() && !it.is_commit() && contains_word(&head, it.object());
+    let is_own =
+        |event: &StepEvent| !event.object().is_empty() && !event.is_commit() && contains_word(&head, event.object());
     let mut reads = Vec::new();
     let mut writes = 0;
     for host in service_recording.view.hosts {
-        let steps = service_recording.view.recording.steps.iter().filter(|it| it.0 == *host);
-        let mut steps: Vec<_> = steps.map(|it| &it.1).collect();
-        steps.sort_by_key(|it| it.sent);
-        for (position, _) in steps.iter().enumerate().filter(|(_, it)| is_own(it) && !it.reads) {
+        let steps = service_recording
+            .view
+            .recording
+            .steps
+            .iter()
+            .filter(|step| step.0 == *host);
+        let mut steps: Vec<_> = steps.map(|step| &step.1).collect();
+        steps.sort_by_key(|step| step.sent);
+        for (position, _) in steps.iter().enumerate().filter(|(_, step)| is_own(step) && !step.reads) {
             let earlier = steps[..position].iter().rev();
-            let mut in_lock = earlier.take_while(|it| it.reads && !it.step.to_lowercase().contains("lock"));
-            reads.extend(in_lock.find(|it| is_own(it)).copied());
+            let mut in_lock = earlier.take_while(|step| step.reads && !step.step.to_lowercase().contains("lock"));
+            reads.extend(in_lock.find(|step| is_own(step)).copied());
             writes += 1;
         }
     }
@@ -147,24 +165,30 @@ fn lines_of_turns(
     all: &[Activity],
     service_recording: ServiceRecording,
 ) -> Vec<(String, bool)> {
-    let lines = all
-        .iter()
-        .filter(|it| it.track.is_line && !it.track.is_variant && !it.is_error && it.id != own.id);
+    let lines = all.iter().filter(|activity| {
+        activity.track.is_line && !activity.track.is_variant && !activity.is_error && activity.id != own.id
+    });
     let is_once_each = |line: &&Activity| {
-        let fits =
-            |(it, turn): (&&Sample, &Turn)| it.host == turn[0].host && surroundings(turn, own).contains(&it.time);
+        let fits = |(sample, turn): (&&Sample, &Turn)| {
+            sample.host == turn[0].host && surroundings(turn, own).contains(&sample.time)
+        };
         line.fault_free(service_recording).len() == turns.len()
             && line.fault_free(service_recording).iter().zip(turns).all(fits)
     };
     let mut lines: Vec<_> = lines
-        .filter(|it| it.track.regex.captures_len() == 1)
+        .filter(|line| line.track.regex.captures_len() == 1)
         .filter(is_once_each)
         .collect();
-    lines.sort_by_key(|it| it.samples[0].time);
-    let precedes = |line: &Activity| line.samples.iter().zip(turns).all(|(it, turn)| it.time < turn[0].time);
+    lines.sort_by_key(|line| line.samples[0].time);
+    let precedes = |line: &Activity| {
+        line.samples
+            .iter()
+            .zip(turns)
+            .all(|(sample, turn)| sample.time < turn[0].time)
+    };
     lines
         .iter()
-        .map(|it| (it.track.regex.to_string(), precedes(it)))
+        .map(|line| (line.track.regex.to_string(), precedes(line)))
         .collect()
 }
 
@@ -176,13 +200,13 @@ fn is_contested(turns: &[Turn], own: &Activity, service_recording: ServiceRecord
             .tracks
             .samples
             .iter()
-            .filter(|it| it.is_refused && it.host != turn[0].host);
-        let mut in_turn = refused.filter(|it| surroundings(turn, own).contains(&it.time));
-        in_turn.any(|it| {
+            .filter(|sample| sample.is_refused && sample.host != turn[0].host);
+        let mut in_turn = refused.filter(|sample| surroundings(turn, own).contains(&sample.time));
+        in_turn.any(|sample| {
             service_recording
                 .view
                 .grants()
-                .any(|lock| contains_word(&it.text, &lock.key))
+                .any(|lock| contains_word(&sample.text, &lock.key))
         })
     })
 }
@@ -192,19 +216,26 @@ fn is_contested(turns: &[Turn], own: &Activity, service_recording: ServiceRecord
 pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> (Way, Observe) {
     let turns = turns(own, service_recording);
     let lines = lines_of_turns(&turns, own, all, service_recording);
-    let repeats = turns.iter().any(|it| it.len() > 1);
-    let first_line = lines.iter().rfind(|it| it.1);
-    let counter = lines.iter().find(|it| !it.1).filter(|_| repeats && !own.track.is_line);
+    let repeats = turns.iter().any(|turn| turn.len() > 1);
+    let first_line = lines.iter().rfind(|line| line.1);
+    let counter = lines
+        .iter()
+        .find(|line| !line.1)
+        .filter(|_| repeats && !own.track.is_line);
     let is_promised = (!repeats || counter.is_some()) && !is_contested(&turns, own, service_recording);
     let period = period(&turns, own).filter(|_| is_promised);
     let read = preceding_read(own, service_recording).filter(|_| !own.track.is_line);
-    let begins = read.or(first_line.filter(|_| own.period > RARE).map(|it| it.0.clone()));
+    let begins = read.or(first_line.filter(|_| own.period > RARE).map(|line| line.0.clone()));
     let locks: Vec<_> = service_recording
         .view
         .grants()
-        .filter(|it| service_recording.recurs(it) || own.period > RARE)
+        .filter(|grant| service_recording.recurs(grant) || own.period > RARE)
         .collect();
-    let lease = locks.iter().filter_map(|it| it.ttl).filter(|it| *it <= MAX_LEASE).max();
+    let lease = locks
+        .iter()
+        .filter_map(|lock| lock.ttl)
+        .filter(|ttl| *ttl <= MAX_LEASE)
+        .max();
     let unstated = USUAL_TIMEOUT.max(period.filter(|_| locks.is_empty()).unwrap_or_default());
     let way = Way {
         shape: WorkShape::Turns,
@@ -237,9 +268,11 @@ pub fn is_at_start(own: &Activity, all: &[Activity], service_recording: ServiceR
     let has_jobs = own
         .values
         .first()
-        .is_some_and(|it| matches!(it.meaning, Meaning::Job | Meaning::Twice));
-    let has_lock =
-        service_recording.view.grants().next().is_some() || all.iter().any(|it| it.is_locking && !it.track.is_line);
+        .is_some_and(|values| matches!(values.meaning, Meaning::Job | Meaning::Twice));
+    let has_lock = service_recording.view.grants().next().is_some()
+        || all
+            .iter()
+            .any(|activity| activity.is_locking && !activity.track.is_line);
     has_jobs && has_lock && own.track.adds() && !own.is_locking && of_start(own, all, service_recording).is_some()
 }
 
@@ -255,25 +288,27 @@ pub fn of_start(
         .first()
         .filter(|_| own.behaviour == Behaviour::Passing)?;
     let ends_start = |line: &&Activity| {
-        let follows = |it: &&Sample| {
+        let follows = |sample: &&Sample| {
             own.fault_free(service_recording)
                 .iter()
-                .all(|job| job.host != it.host || job.time < it.time + RARE)
+                .all(|job| job.host != sample.host || job.time < sample.time + RARE)
         };
         let fault_free = line.fault_free(service_recording);
         let replicas = service_recording.view.hosts;
         fault_free.len() == replicas.len()
-            && replicas.iter().all(|host| fault_free.iter().any(|it| it.host == *host))
+            && replicas
+                .iter()
+                .all(|host| fault_free.iter().any(|sample| sample.host == *host))
             && fault_free.iter().all(follows)
             && fault_free[fault_free.len() - 1].time >= first.time
     };
     let lines = all
         .iter()
-        .filter(|it| it.track.is_line && !it.track.is_variant && !it.is_error);
-    let plain = lines.filter(|it| it.behaviour == Behaviour::Passing && it.track.regex.captures_len() == 1);
+        .filter(|activity| activity.track.is_line && !activity.track.is_variant && !activity.is_error);
+    let plain = lines.filter(|line| line.behaviour == Behaviour::Passing && line.track.regex.captures_len() == 1);
     let last = plain
         .filter(ends_start)
-        .max_by_key(|it| it.fault_free(service_recording).last().map(|it| it.time))?;
+        .max_by_key(|line| line.fault_free(service_recording).last().map(|sample| sample.time))?;
     let way = Way {
         shape: WorkShape::Once,
         period: None,

@@ -126,7 +126,9 @@ impl Harness {
         if result.found.is_none() {
             result.seconds = began.elapsed().as_secs_f64();
             let has_verdicts = outcome.judged_runs() > 0;
-            let why = outcome.first_failure.map_or("no run has a verdict".into(), |it| it.0);
+            let why = outcome
+                .first_failure
+                .map_or("no run has a verdict".into(), |failure| failure.0);
             result.failure = (!has_verdicts).then_some(why);
         }
         Ok(())

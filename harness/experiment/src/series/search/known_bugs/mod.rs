@@ -48,7 +48,7 @@ impl Harness {
             entry
                 .signatures
                 .iter()
-                .try_for_each(|it| self.registry.validate_checker_name(&it.checker))?;
+                .try_for_each(|signature| self.registry.validate_checker_name(&signature.checker))?;
             for version in std::iter::once(&entry.affected).chain(&entry.fixed) {
                 self.registry.system_of(&entry_plan(entry, version)?)?;
             }
@@ -74,7 +74,7 @@ impl Harness {
         let found = entry
             .signatures
             .iter()
-            .find_map(|it| it.find(&run.verdicts, &run.history.events, is_logged));
+            .find_map(|signature| signature.find(&run.verdicts, &run.history.events, is_logged));
         Ok(found.map(|anomaly| anomaly.title.clone()))
     }
 }

@@ -95,7 +95,11 @@ impl Harness {
         let fixed = entry.fixed.as_ref().map(test).transpose()?;
         Ok(Reproduction {
             entry: entry.name.clone(),
-            result: compare(entry.affected.rate, affected.rate, fixed.as_ref().map(|it| it.rate)),
+            result: compare(
+                entry.affected.rate,
+                affected.rate,
+                fixed.as_ref().map(|fixed| fixed.rate),
+            ),
             affected,
             fixed,
         })

@@ -156,7 +156,7 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
                     .map(|text| body(host, text)),
             );
         }
-        for event in bodies.drain(..).map(|it| event(second * 10, it)) {
+        for event in bodies.drain(..).map(|body| event(second * 10, body)) {
             inquiry.apply_event(&event);
             fault_free.extend(is_fault_free.then_some(event));
         }
@@ -175,7 +175,7 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
                 }
                 Step::Heal => {
                     let (host, _) = fault.take().unwrap();
-                    members.retain(|it| *it != host);
+                    members.retain(|member| *member != host);
                     members.push(host);
                     bodies.extend([healing()].into_iter().chain(start(host)));
                 }

@@ -78,7 +78,7 @@ proptest! {
         later in proptest::collection::vec(values(), 20),
     ) {
         let draft = draft(&keys, &command, setup.as_deref(), timeout);
-        let word = ["account", "mails", "charges", "hooks"].into_iter().find(|it| request.contains(it));
+        let word = ["account", "mails", "charges", "hooks"].into_iter().find(|word| request.contains(word));
         let hints = word.filter(|_| is_told).map(work).unwrap_or_default();
         let seen = inquire_into(&draft, hints, |turn| {
             let text = fill(request, turn.second, &recorded[turn.second as usize % recorded.len()]);
@@ -86,10 +86,10 @@ proptest! {
         });
         prop_assert!(seen.discovery.is_complete() || (is_pool && !is_told), "{}", seen.text);
         let choices = &seen.discovery.question().choices;
-        let own = choices.iter().filter(|it| word.is_some_and(|word| it.example.contains(word)));
-        let own: Vec<_> = own.map(|it| it.number).collect();
+        let own = choices.iter().filter(|choice| word.is_some_and(|word| choice.example.contains(word)));
+        let own: Vec<_> = own.map(|choice| choice.number).collect();
         prop_assert!(!own.is_empty(), "{choices:?}");
-        let answers = seen.discovery.answers().iter().map(|(pick, it)| (own.contains(&pick.choice), it));
+        let answers = seen.discovery.answers().iter().map(|(pick, discovery)| (own.contains(&pick.choice), discovery));
         for (is_own, found) in answers.chain([(seen.discovery.is_complete(), &seen.discovery)]) {
             let text = found.plan_text(&draft, "".as_ref());
             let plan = parse(&text).expect(&text);

@@ -10,12 +10,18 @@ fn the_write_that_moves_is_first_and_noise_is_no_choice() {
         "{}",
         seen.text
     );
-    let examples: Vec<_> = seen.discovery.question().choices.iter().map(|it| &it.example).collect();
+    let examples: Vec<_> = seen
+        .discovery
+        .question()
+        .choices
+        .iter()
+        .map(|choice| &choice.example)
+        .collect();
     assert!(examples[0].contains("invoices"), "{examples:?}");
     assert!(
         !examples
             .iter()
-            .any(|it| it.contains("migrations") || it.contains("ERROR")),
+            .any(|example| example.contains("migrations") || example.contains("ERROR")),
         "{examples:?}"
     );
     assert!(seen.asked.is_some_and(|second| second < 30) && seen.discovery.bug().is_none());
@@ -117,7 +123,7 @@ fn a_value_that_stays_with_one_replica_and_then_moves_is_a_key() {
         let owner = |shard: &usize| {
             turn.members
                 .iter()
-                .find(|it| **it == shard % 3)
+                .find(|member| **member == shard % 3)
                 .unwrap_or(&turn.members[0])
         };
         (0..6)
@@ -240,7 +246,10 @@ fn the_addition_is_the_work_whether_or_not_it_has_occurred_twice() {
             "{}",
             seen.text
         );
-        let deletion = choices.iter().find(|it| it.example.starts_with("DELETE")).unwrap();
+        let deletion = choices
+            .iter()
+            .find(|choice| choice.example.starts_with("DELETE"))
+            .unwrap();
         assert!(deletion.behaviour.contains("the lock itself"));
     }
 }
@@ -342,7 +351,10 @@ fn a_number_that_grows_with_the_takeover_is_offered_as_the_token() {
         });
         assert_eq!(seen.observe.write_patterns(), [r"^INSERT INTO invoices\b"]);
         assert_eq!(
-            seen.discovery.question().choices[0].values.iter().any(|it| it.token),
+            seen.discovery.question().choices[0]
+                .values
+                .iter()
+                .any(|value| value.token),
             is_offered
         );
         let mut answers = seen
@@ -376,7 +388,7 @@ fn an_address_that_moves_is_a_choice() {
     let choices = &seen.discovery.question().choices;
     let choice = choices
         .iter()
-        .find(|it| it.example == "the address 10.9.0.99")
+        .find(|choice| choice.example == "the address 10.9.0.99")
         .expect(&seen.text);
     let (_, answer) = seen
         .discovery
