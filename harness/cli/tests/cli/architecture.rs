@@ -167,12 +167,12 @@ fn the_library_prints_nothing() {
     }
 }
 
-fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     root.canonicalize().unwrap()
 }
 
-fn sources(place: &Path) -> Vec<(PathBuf, String)> {
+pub fn sources(place: &Path) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     let mut pending = vec![place.to_path_buf()];
     while let Some(path) = pending.pop() {

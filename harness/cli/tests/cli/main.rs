@@ -26,6 +26,7 @@ mod snapshots;
 mod stonith;
 mod store;
 mod study;
+mod style;
 mod typed_input;
 mod workloads;
 mod wrong_input;
