@@ -12,8 +12,8 @@
 //! - *final*: the loop queries all hosts again, and waits for the storage to confirm every successful client write.
 //! - *end*: the history is complete.
 //!
-//! A phase extender can prolong the phases *setup* and *recovery*, so that faults meet a system at work, and anomalies have
-//! the time to show.
+//! A phase extender can prolong the phases *setup* and *recovery*, so that faults meet a system at work, and anomalies
+//! have the time to show.
 //!
 //! A run fails if a helper process exits, if a host is lost, or if the effect of a fault cannot be verified. If a run
 //! fails or is interrupted, the loop records an `aborted` event with the reason. After an `aborted` event, only the

@@ -1,7 +1,7 @@
 //! The timeline of what the replicas did: their work and their jobs, each with its normal [`Rhythm`].
 //!
-//! Log lines, accepted writes and rows all feed it. The checkers, the phase extender and the report read it, and derive no
-//! time of work on their own. With the reigns (`Beliefs`) and the [grants](crate::grants), it says when each replica
+//! Log lines, accepted writes and rows all feed it. The checkers, the phase extender and the report read it, and derive
+//! no time of work on their own. With the reigns (`Beliefs`) and the [grants](crate::grants), it says when each replica
 //! led, held a lock and worked.
 //!
 //! A line happened before its event. An observer reads the log to its end before each answer, so the requests that a

@@ -21,7 +21,8 @@ pub struct Rhythm {
     pub last: Option<(Position, Name)>,
     /// The gap that the plan states. A short run can show less than one.
     pub(super) stated: Nanos,
-    /// The gaps, in classes of about equal lengths. A run can have millions, and the phase extender asks after each event.
+    /// The gaps, in classes of about equal lengths. A run can have millions, and the phase extender asks after each
+    /// event.
     classes: BTreeMap<u64, Class>,
     /// The beats before the first fault: their number, the first and the last time, and the longest gap.
     first_beats: u64,

@@ -123,7 +123,8 @@ impl LockEvidence {
         }
     }
 
-    /// Returns the time from which a fault-free run learns nothing more about the lock of a leader that it had at `start`.
+    /// Returns the time from which a fault-free run learns nothing more about the lock of a leader that it had at
+    /// `start`.
     pub fn settled_at(&self, start: Nanos) -> Nanos {
         let contacts = self
             .grants

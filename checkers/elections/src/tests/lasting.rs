@@ -1,4 +1,5 @@
-//! Tests of anomalies that need time to show: the phase extender, idle locks, work that stops, and the bound of the lease.
+//! Tests of anomalies that need time to show: the phase extender, idle locks, work that stops, and the bound of the
+//! lease.
 use super::jobs::pool;
 use super::keys::{answers, check, deployed, keyed, run, unkeyed};
 use super::observed::working;

@@ -45,7 +45,9 @@ fn section(started: &str, bisection: &Bisection) -> Markup {
         p {
             (started) " UTC. "
             @match &bisection.anomaly {
-                Some(anomaly) => { "Anomaly: " (severity_name(anomaly.severity)) " of " (truncate_text(&anomaly.checker, 200)) "." }
+                Some(anomaly) => {
+                    "Anomaly: " (severity_name(anomaly.severity)) " of " (truncate_text(&anomaly.checker, 200)) "."
+                }
                 None => { "No tested version has shown an anomaly." }
             }
             @if let Some(introduced) = &bisection.introduced { (change("bad", &introduced.bad, introduced)) }

@@ -325,7 +325,8 @@ pub(crate) fn matrices(selected: &Selected) -> Markup {
             @if let Some(matrix) = matrix {
                 tr {
                     td.n { a href=(format!("/files/{}/index.html", encode(matrix))) { (show_hidden_chars(matrix)) } }
-                    td { (runs.iter().map(|run| run.label()).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ")) }
+                    @let labels: BTreeSet<_> = runs.iter().map(|run| run.label()).collect();
+                    td { (labels.into_iter().collect::<Vec<_>>().join(", ")) }
                     td { (outcomes(runs)) }
                 }
             }

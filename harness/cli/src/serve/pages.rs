@@ -87,7 +87,8 @@ pub(crate) fn run(run: &RunSummary, files: &[(String, u64)], all: &[Arc<RunSumma
         ul { @for kind in run.findings() {
             li { (severity_name(kind.severity)) " of " (kind.checker) ": " (kind.title) }
         } }
-        @let folded: Vec<_> = run.anomalies.iter().filter(|kind| kind.folded).map(|kind| kind.checker.as_str()).collect();
+        @let folded = run.anomalies.iter().filter(|kind| kind.folded);
+        @let folded: Vec<_> = folded.map(|kind| kind.checker.as_str()).collect();
         @if !folded.is_empty() { p.quiet { "Folded into these findings: " (folded.join(", ")) "." } }
         form action="/diff" {
             a.button #report href=(report_url(run)) { "Report" }

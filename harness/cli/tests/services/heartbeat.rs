@@ -4,7 +4,8 @@ use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Body, Kind, UnsolicitedEvent};
 use std::fs;
 
-/// c1 always leads. After a fault-free time, c2 works for a tenth of the timeout. With `$CLAIMS`, it also says that it leads.
+/// c1 always leads. After a fault-free time, c2 works for a tenth of the timeout. With `$CLAIMS`, it also says that it
+/// leads.
 const RIVALS: &str = r#"import os, socket, time
 def show(role):
     with open("next", "w") as page:

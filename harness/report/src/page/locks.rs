@@ -137,7 +137,8 @@ pub fn section(run: &Run, timeline: &Timeline) -> Markup {
                         @let more = plural((locks.len() - MAX_LOCKS) as _, "more lock", "more locks");
                         p.quiet { "Not drawn: " (more) "." }
                     }
-                    @for (server, witness) in log.witnesses().iter().filter(|(_, witness)| !witness.last.note.is_empty()) {
+                    @let noted = log.witnesses().iter().filter(|(_, witness)| !witness.last.note.is_empty());
+                    @for (server, witness) in noted {
                         @let note = show_hidden_chars(&witness.last.note);
                         p.quiet { "Last note of the witness on " (server) ": " (note) "." }
                     }

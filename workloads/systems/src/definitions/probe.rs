@@ -17,7 +17,8 @@ pub const DATABASE: &str = "{database}";
 /// Value of [`Fact::Role`] on a leader.
 pub const LEADER: &str = "leader";
 
-/// Returns the `place` of the observations of an address. Without an address, an observation shows that the host is watched.
+/// Returns the `place` of the observations of an address. Without an address, an observation shows that the host is
+/// watched.
 pub fn place_of(address: Option<IpAddr>) -> Selector {
     Selector {
         equals: address.map(|address| Scalar::Text(address.to_string())),

@@ -71,7 +71,8 @@ impl Card<'_> {
     /// Queues the trials that the learning scenarios have shown so far.
     ///
     /// A leader shows its routine in each run, so its trials do not wait for the run without faults, which is the
-    /// longest learning scenario. The trials come before the other rows, unless a time limit could then cost one of these.
+    /// longest learning scenario. The trials come before the other rows, unless a time limit could then cost one of
+    /// these.
     pub(super) fn queue_trials(&mut self, setting: &Setting) {
         let has_leaders = setting.header.plan.shape().has_leaders();
         let is_awaited =
