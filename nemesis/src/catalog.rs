@@ -65,7 +65,7 @@ impl Catalog {
             .filter(|entry| entry.targets.iter().any(is_possible))
             .collect();
         let Entry { scope, targets } = entries.choose(rng).expect("each kind has an entry");
-        let targets: Vec<Target> = targets.iter().cloned().filter(is_possible).collect();
+        let targets: Vec<Target> = targets.iter().filter(|&x| is_possible(x)).cloned().collect();
         let has_leader = targets.contains(&Target::Leader);
         let others: Vec<Target> = targets
             .iter()

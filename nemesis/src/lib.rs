@@ -241,7 +241,7 @@ impl Nemesis {
             match self.advance(at, now) {
                 NextCommand::Wait(until) => {
                     wake = wake.min(until);
-                    at = at + 1;
+                    at += 1;
                 }
                 NextCommand::Done => {}
                 command => return command,

@@ -234,8 +234,10 @@ impl PendingFault {
             selected.clone_from(&targets);
         }
         let uses = StandIns::of(&self.planned.entry, topology);
-        let mut stand_ins = StandIns::default();
-        stand_ins.leader = uses.leader.then_some(targets[0]);
+        let mut stand_ins = StandIns {
+            leader: uses.leader.then_some(targets[0]),
+            standby: None,
+        };
         if uses.standby {
             let mut others = leaders.standbys(&topology.observable(&topology.peers()));
             others.retain(|&host| Some(host) != stand_ins.leader);

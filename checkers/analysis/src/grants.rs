@@ -94,7 +94,7 @@ impl GrantLog {
             Body::Lock(server, lock) => self.change(*server, at, lock),
             Body::Witness(server, report) => self.report(*server, at, report),
             Body::LockWanted(server, wanted) => {
-                if let Some(index) = self.open.get(&server).and_then(|open| open.get(&wanted.key)) {
+                if let Some(index) = self.open.get(server).and_then(|open| open.get(&wanted.key)) {
                     self.grants[*index].demands.push((wanted.by, wanted.demand));
                 }
             }

@@ -90,7 +90,7 @@ pub(crate) fn crowded_intervals(
         if leaders > state.shape.holders() as isize && since < time {
             intervals.push((since, time));
         }
-        leaders = leaders + change;
+        leaders += change;
         since = time;
     }
     intervals

@@ -47,7 +47,7 @@ struct Signals {
 
 impl Signals {
     fn quote(&self, key: SignalKey) -> Option<String> {
-        let mut lines: Vec<_> = self.nearest.get(&key)?.values().into_iter().collect();
+        let mut lines: Vec<_> = self.nearest.get(&key)?.values().collect();
         lines.sort();
         let quoted = lines.iter().take(QUOTED_LINES).map(|(_, line)| format!("'{line}'"));
         Some(quoted.collect::<Vec<_>>().join(", "))

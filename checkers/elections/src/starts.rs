@@ -45,7 +45,7 @@ impl Checker for Starts {
         match &event.body {
             &Body::Started { host, .. } if is_replica(host) => _ = self.open.insert(host, event.position()),
             Body::StartCompleted { host, .. } => {
-                self.completed += u64::from(self.open.remove(&host).is_some());
+                self.completed += u64::from(self.open.remove(host).is_some());
             }
             _ => {}
         }
@@ -64,7 +64,7 @@ impl Checker for Starts {
             );
             return Verdict::new(CHECKER.name, summary, Vec::new());
         }
-        let hosts: Vec<_> = self.open.keys().copied().into_iter().collect();
+        let hosts: Vec<_> = self.open.keys().copied().collect();
         let bound = state.max_recovery_time().unwrap_or_default();
         let names = name::format_list(hosts.clone());
         let pattern = state.header.plan.deploy.judged_signal();

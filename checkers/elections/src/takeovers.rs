@@ -380,7 +380,7 @@ impl Checker for Takeovers {
         let required: BTreeSet<_> = self.holders.iter().flat_map(Holders::required_keys).collect();
         let counts = |key: &String| !state.shape.is_keyed() || required.contains(key.as_str());
         let missed = self.missed.drain(..).filter(|(keys, _)| keys.iter().any(counts));
-        let found: Vec<_> = missed.map(|(_, found)| found.judge(state)).into_iter().collect();
+        let found: Vec<_> = missed.map(|(_, found)| found.judge(state)).collect();
         let counts = [
             (WITHOUT_TAKEOVER, found.len() as u64),
             (WITHOUT_MAJORITY, self.without_majority),

@@ -239,7 +239,7 @@ impl WriteLog {
     fn nearest(&self, pattern: &str) -> String {
         let wanted = pattern.to_lowercase();
         let mut kinds: Vec<_> = self.kinds.iter().collect();
-        let wanted: BTreeSet<_> = wanted.as_bytes().windows(3).into_iter().collect();
+        let wanted: BTreeSet<_> = wanted.as_bytes().windows(3).collect();
         kinds.sort_by_cached_key(|kind| {
             let kind = kind.to_lowercase();
             let shared = kind.as_bytes().windows(3).filter(|part| wanted.contains(part));

@@ -44,13 +44,13 @@ fn generate() -> Vec<OpEvent> {
             }
             Client::Acquiring if is_free => {
                 is_free = false;
-                token = token + 1;
+                token += 1;
                 Client::Acquired(token)
             }
             Client::Acquiring if rng.random_ratio(1, 400) => {
                 record(EventKind::Info, "acquire", Value::Nil);
                 client.0 = next_process;
-                next_process = next_process + 1;
+                next_process += 1;
                 Client::Idle
             }
             Client::Acquiring => Client::Acquiring,
@@ -69,7 +69,7 @@ fn generate() -> Vec<OpEvent> {
             Client::Released if rng.random_ratio(1, 100) => {
                 record(EventKind::Info, "release", Value::Nil);
                 client.0 = next_process;
-                next_process = next_process + 1;
+                next_process += 1;
                 Client::Idle
             }
             Client::Released => {

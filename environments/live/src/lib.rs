@@ -175,7 +175,6 @@ impl LiveWorld {
             .host_locations
             .keys()
             .map(Name::to_string)
-            .into_iter()
             .collect();
         let mut endpoints = BTreeMap::<_, BTreeSet<_>>::new();
         for process in processes.iter().filter(|process| process.is_under_test) {

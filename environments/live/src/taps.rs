@@ -66,7 +66,7 @@ impl Taps {
                     Some(samples) => samples.select(event),
                     None => Some(event),
                 });
-                let Some(what) = event.map(Into::into) else {
+                let Some(what) = event else {
                     return;
                 };
                 // A write can outlast the process that has sent it, so the event belongs to no incarnation.

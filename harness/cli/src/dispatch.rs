@@ -65,12 +65,8 @@ pub fn main() -> ExitCode {
             None => run::run(&flags, &scenario, &single),
         },
         Command::Init(args) => init::init(&args),
-        Command::Test { test, flags } => {
-            search::test(*flags, test, std::env::args_os().into_iter().collect::<Vec<_>>())
-        }
-        Command::Search { flags, search } => {
-            search::search(&flags, &search, &std::env::args_os().into_iter().collect::<Vec<_>>())
-        }
+        Command::Test { test, flags } => search::test(*flags, test, std::env::args_os().collect::<Vec<_>>()),
+        Command::Search { flags, search } => search::search(&flags, &search, &std::env::args_os().collect::<Vec<_>>()),
         Command::Shrink(args) => search::shrink_run(&args),
         Command::Sweep { flags, sweep } => sweep::sweep(&flags, &sweep),
         Command::Bisect { flags, bisect } => bisect::bisect(&flags, &bisect),

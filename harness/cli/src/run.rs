@@ -100,7 +100,7 @@ fn progress_printer(style: ProgressStyle, prints_folder: bool) -> impl Fn(Progre
 fn print_planned_faults(experiment: Experiment, as_json: bool) -> Result<ExitCode, Failure> {
     let seed = experiment.header().seed;
     let mut planned = experiment.into_planned_faults();
-    let faults: Vec<_> = planned.by_ref().take(MAX_PLANNED_FAULTS).into_iter().collect();
+    let faults: Vec<_> = planned.by_ref().take(MAX_PLANNED_FAULTS).collect();
     let is_complete = planned.next().is_none();
     if as_json {
         print_json(&serde_json::json!({"seed": seed, "script": faults, "complete": is_complete}))?;

@@ -175,7 +175,7 @@ mod tests {
                 "revoke" => Body::Fault(step(Action::Impair {
                     hosts,
                     fault: 1,
-                    impairment: Box::new(Impairment::Revoke.into()),
+                    impairment: Box::new(Impairment::Revoke),
                 })),
                 "step" => Body::Heal(step(Action::Resume { hosts })),
                 _ => Body::Heal(step(Action::Start { hosts })),

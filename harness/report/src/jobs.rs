@@ -14,7 +14,7 @@ const MAX_FAULTS: usize = 10;
 pub(crate) const GAP_COLUMNS: [&str; 2] = ["fault", "longest time without a job"];
 
 /// Returns the time, the host and the key of the start of each job.
-pub(crate) fn starts<'a>(events: &'a [Event], shape: LeaderShape) -> impl Iterator<Item = (Nanos, Name, &'a str)> {
+pub(crate) fn starts(events: &[Event], shape: LeaderShape) -> impl Iterator<Item = (Nanos, Name, &str)> {
     events.iter().filter_map(move |event| {
         let job = shape.started_job(&event.body)?;
         Some((event.time, event.body.host()?, job))

@@ -85,7 +85,7 @@ impl Keys {
         for key in history.keys() {
             let (reigns, outages) = measure(run, &history, key);
             all.failovers.extend(outages.failovers);
-            all.unmeasured = all.unmeasured + outages.unmeasured;
+            all.unmeasured += outages.unmeasured;
             all.faults_phase = outages.faults_phase;
             if required.contains(key) {
                 all.leaderless = all.leaderless.max(outages.leaderless);

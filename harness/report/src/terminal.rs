@@ -187,7 +187,7 @@ fn failovers(table: &FailoverTable) -> String {
         let cell = |(time, name): (&str, &&str)| format!("{time:>width$}", width = (name.len() + 2).max(12));
         format!(
             "{fault:<16}{count:>6}{}\n",
-            times.zip(table.times).map(cell).into_iter().collect::<String>()
+            times.zip(table.times).map(cell).collect::<String>()
         )
     };
     let head = (!table.rows.is_empty()).then(|| line("failover after", "count", &mut table.times.iter().copied()));

@@ -239,8 +239,8 @@ impl Shrinker<'_> {
         let mut example = None;
         while !self.rejected.contains(&plan) {
             let (runs, found) = self.reproductions(&vec![plan.clone(); STEP as usize]);
-            rate.hits = rate.hits + found.len() as u32;
-            rate.runs = rate.runs + runs;
+            rate.hits += found.len() as u32;
+            rate.runs += runs;
             example = found.into_iter().next().or(example);
             if let Some((plan, observation)) = example.take_if(|_| runs == STEP && reaches(rate)) {
                 self.accept(plan, observation);

@@ -199,7 +199,7 @@ impl HttpClient {
         } else if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, format!("Bearer {}", token.trim()));
         } else if account != ":" {
-            let account = BASE64_STANDARD.encode(percent_decode_str(&account).into_iter().collect::<Vec<_>>());
+            let account = BASE64_STANDARD.encode(percent_decode_str(&account).collect::<Vec<_>>());
             request = request.header(AUTHORIZATION, format!("Basic {account}"));
         }
         request

@@ -60,7 +60,7 @@ impl Recorder {
 
     pub fn note_request(&self) {
         let batch = &mut self.pending.borrow_mut().0;
-        batch.asked = batch.asked + 1;
+        batch.asked += 1;
         batch.asked_at = self.now();
     }
 

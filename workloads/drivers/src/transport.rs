@@ -35,7 +35,6 @@ pub(crate) async fn connect(host: &Host) -> Result<(Stream, Ends), Failure> {
         None => tokio::net::lookup_host((host.name.as_str(), host.port))
             .await
             .map_err(failed)?
-            .into_iter()
             .collect::<Vec<_>>(),
     };
     let mut attempts = FuturesUnordered::new();

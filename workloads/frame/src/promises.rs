@@ -178,7 +178,7 @@ fn stonith_promise(plan: &Plan) -> Option<(Holds, &'static str)> {
     let mut delaying = vec![FaultKind::Partition, FaultKind::Packet];
     delaying.extend(
         plan.fault_targets()
-            .any(|target| storage.contains(&target))
+            .any(|target| storage.contains(target))
             .then_some(FaultKind::Pause),
     );
     Some(match plan.stonith? {

@@ -140,7 +140,6 @@ impl Attention {
                 .holders
                 .of(key)
                 .filter(|(_, claim)| is_overtaken(claim.epoch))
-                .into_iter()
                 .collect();
             rivals.extend(old.iter().map(|(name, _)| *name));
             !old.is_empty() || self.holders.of(key).count() > most
@@ -230,7 +229,7 @@ impl Attention {
 
     fn note_work(&mut self, key: &str, host: Name, time: Nanos) {
         if self.holders.of(key).all(|(holder, _)| holder != host) {
-            let leaders: Vec<_> = self.holders.of(key).map(|(holder, _)| holder).into_iter().collect();
+            let leaders: Vec<_> = self.holders.of(key).map(|(holder, _)| holder).collect();
             self.suspect(leaders.into_iter().chain([host]), time);
         } else if let Some(host) = self.hosts.get_mut(&host).filter(|_| self.first_lines < FIRST_LINES) {
             self.first_lines += u32::from(!std::mem::replace(&mut host.is_outdated, true));

@@ -52,7 +52,7 @@ impl Digests {
         if now < self.next_at {
             return NextCommand::Wait(self.next_at);
         }
-        self.requests = self.requests + 1;
+        self.requests += 1;
         self.next_at = now + INTERVAL;
         NextCommand::Execute(Command::Invoke {
             host: host.name,

@@ -52,7 +52,6 @@ pub(crate) fn fields(set: impl Iterator<Item = String>, tested: impl Iterator<It
         names
             .take(MAX_FIELDS)
             .map(|name| without_values(&name))
-            .into_iter()
             .collect::<Vec<_>>()
     };
     let mut words = names(&mut { set });

@@ -58,8 +58,8 @@ impl Rhythm {
         let gap = at.time - last;
         let fault_free = at.time.min(first_fault) - last;
         let class = self.class(gap);
-        class.gaps = class.gaps + 1;
-        class.time = class.time + gap;
+        class.gaps += 1;
+        class.time += gap;
         self.ended_faults += faults[self.ended_faults..]
             .iter()
             .take_while(|fault| fault.to < last)

@@ -261,7 +261,7 @@ impl KeyedHistory {
 
     /// Returns the keys. Numbers are in ascending order.
     pub fn keys(&self) -> Vec<&str> {
-        let mut keys: Vec<_> = self.keys.keys().map(String::as_str).into_iter().collect();
+        let mut keys: Vec<_> = self.keys.keys().map(String::as_str).collect();
         keys.sort_unstable_by_key(|key| (key.len(), *key));
         keys
     }

@@ -246,7 +246,6 @@ fn list<'a>(mut locks: impl Iterator<Item = &'a Candidate<'a>>) -> String {
         .by_ref()
         .take(MAX_NAMED)
         .map(describe)
-        .into_iter()
         .collect::<Vec<_>>()
         .join(", ");
     match locks.count() {

@@ -13,7 +13,6 @@ pub(super) fn parse(word: &str, w: &mut Words) -> UnsolicitedEvent {
         };
         w.0.by_ref()
             .map(|word| change(word.split_once(':').unwrap()))
-            .into_iter()
             .collect::<Vec<_>>()
     };
     match word {

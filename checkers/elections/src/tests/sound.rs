@@ -255,7 +255,7 @@ fn second_believer(events: &[Event], _: &mut Chance) -> Option<Vec<Event>> {
         match &mut copy.body {
             Body::Elected { host, epoch, .. } => {
                 *host = super::name(usurper);
-                epoch.0 = epoch.0 + 1;
+                epoch.0 += 1;
             }
             Body::Observe { host, answer } => {
                 *host = super::name(usurper);

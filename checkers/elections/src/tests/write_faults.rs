@@ -24,7 +24,7 @@ fn event(kind: WriteFault, index: u64, line: &str) -> Event {
         action: Action::Impair {
             hosts: vec![name("n1")],
             fault: 1,
-            impairment: Box::new(Impairment::Write(kind).into()),
+            impairment: Box::new(Impairment::Write(kind)),
         },
         proofs: Vec::new(),
     };

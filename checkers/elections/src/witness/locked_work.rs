@@ -200,10 +200,10 @@ impl Trespass<'_> {
             .all(|line| line.is_write && line.earliest <= lines[0].at.time)
         {
             found.kind = Kind::BriefTrespass;
-            found.title = found.title + ", with one late write";
+            found.title += ", with one late write";
         } else if next(Nanos::ZERO).is_none() {
             found.kind = Kind::BriefTrespass;
-            found.title = found.title + ", before it had to notice the loss";
+            found.title += ", before it had to notice the loss";
         }
         let rivals = Rivals {
             hosts: vec![*host, *rival],

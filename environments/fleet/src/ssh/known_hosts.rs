@@ -259,8 +259,8 @@ fn glob_matches(pattern: &str, name: &str) -> bool {
                 p += 1;
             }
             Some(byte) if *byte == b'?' || *byte == name[n] => {
-                p = p + 1;
-                n = n + 1;
+                p += 1;
+                n += 1;
             }
             _ => match star {
                 Some((after, end)) => {

@@ -148,7 +148,7 @@ fn parse_ssh_config(config: &str) -> Result<Route> {
     } else {
         UnknownKey::Accept
     };
-    let identities: Vec<_> = options.all("identityfile").map(PathBuf::from).into_iter().collect();
+    let identities: Vec<_> = options.all("identityfile").map(PathBuf::from).collect();
     let identities_only = get("identitiesonly").is_some_and(|value| value.eq_ignore_ascii_case("yes"));
     let fallback = if identities_only && !identities.is_empty() {
         FallbackKeys::None

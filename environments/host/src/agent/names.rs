@@ -17,12 +17,7 @@ pub(super) fn publish(state: &StateDir, table: &mut ProcessTable, may_write: boo
         return Ok(());
     };
     // The first line of a name counts, and Debian gives the machine's own name a loopback address.
-    let text = names
-        .lines()
-        .map(|line| format!("{line}{MARK}\n"))
-        .into_iter()
-        .collect::<String>()
-        + &original()?;
+    let text = names.lines().map(|line| format!("{line}{MARK}\n")).collect::<String>() + &original()?;
     let copy = state.hosts_dir().join(format!("{NAMES_FILE}.all"));
     fs::write(&copy, &text)?;
     if table.replace_hosts_file(&copy).is_err() && may_write && is_of_a_container() {

@@ -207,7 +207,6 @@ impl FlowFaults {
                     .fold(rule, |rule, port| rule.destination_port(true, port));
                 rule.redirect(proxy.port, OWN_MARK)
             })
-            .into_iter()
             .collect();
         let active = Active {
             redirection: Some(Redirection {

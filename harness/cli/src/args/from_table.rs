@@ -64,7 +64,7 @@ impl clap::FromArgMatches for KeyArgs {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         for RunFlag { flag, set } in RUN_FLAGS {
             if let Some(values) = matches.get_many::<String>(flag.name) {
-                let text = values.map(String::as_str).into_iter().collect::<Vec<_>>().join(",");
+                let text = values.map(String::as_str).collect::<Vec<_>>().join(",");
                 set(&mut self.0, &text).map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, why))?;
             }
         }

@@ -76,7 +76,6 @@ impl Answers {
                 .signal
                 .lines()
                 .filter(|line| !line.starts_with('#'))
-                .into_iter()
                 .collect::<Vec<_>>()
                 .concat()
         };

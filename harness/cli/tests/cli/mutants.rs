@@ -49,7 +49,6 @@ fn minimal_schedules_are_as_small_as_those_made_by_hand() {
     let files: Vec<_> = glob::glob(&format!("{SEARCH}/minima/*.toml"))
         .unwrap()
         .map(Result::unwrap)
-        .into_iter()
         .collect();
     assert_eq!(files.len(), 10);
     for file in files {

@@ -10,7 +10,6 @@ fn paths(dir: &Path, pattern: &str) -> Vec<PathBuf> {
     glob::glob(&format!("{}/{pattern}", dir.display()))
         .unwrap()
         .flatten()
-        .into_iter()
         .collect()
 }
 

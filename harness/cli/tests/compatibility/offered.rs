@@ -205,7 +205,6 @@ fn plans_and_seeds_give_the_same_faults(release: &Release) {
     let plans = release.path("plans").read_dir().unwrap().flatten();
     let mut lines: Vec<_> = plans
         .map(|plan| plan.file_name().into_string().unwrap() + " --seed 1")
-        .into_iter()
         .collect();
     for seed in [1, 7, 4_294_967_295_u64] {
         lines.extend(

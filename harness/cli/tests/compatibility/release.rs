@@ -122,7 +122,6 @@ impl Release {
             .map(|line| correction(line).filter(|_| !is_recording).unwrap_or(line));
         let lost = expected
             .filter(|line| !facts.contains(*line))
-            .into_iter()
             .collect::<Vec<_>>()
             .join("\n");
         assert!(lost.is_empty(), "this build breaks {}/{name}:\n{lost}", self.folder);

@@ -92,14 +92,7 @@ fn interrupted_matrix_continues(release: &Release) {
 fn search_finds_its_corpus_and_keeps_it(release: &Release) {
     let bench = release.bench();
     let corpus = || {
-        let mut files: Vec<_> = bench
-            .store()
-            .join("corpus")
-            .read_dir()
-            .unwrap()
-            .flatten()
-            .into_iter()
-            .collect();
+        let mut files: Vec<_> = bench.store().join("corpus").read_dir().unwrap().flatten().collect();
         files.retain(|file| file.file_name().to_string_lossy().starts_with("searched-"));
         assert_eq!(files.len(), 1, "the search must use the stored file");
         std::fs::read_to_string(files[0].path()).unwrap()

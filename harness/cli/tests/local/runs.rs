@@ -451,7 +451,6 @@ fn search_stores_only_the_run_of_a_finding() {
     let mut folders: Vec<_> = std::fs::read_dir(bench.store())
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
-        .into_iter()
         .collect();
     folders.sort();
     assert_eq!(folders, ["corpus", "lease-server", "searches"]);

@@ -253,8 +253,8 @@ impl<'a> Transcript<'a> {
         let is_replica = |host: &Name| header.hosts.iter().any(|replica| replica.name == *host);
         match &event.body {
             Body::Tick(_, tick) => return self.ticks += usize::from(tick.step == TickStep::Due),
-            Body::Sampled(host, request) if is_replica(&host) => return self.write(*host, request),
-            Body::Requested { host, .. } if is_replica(&host) => {}
+            Body::Sampled(host, request) if is_replica(host) => return self.write(*host, request),
+            Body::Requested { host, .. } if is_replica(host) => {}
             Body::Surveyed { host, observation } => return self.show(*host, observation),
             Body::Started { host, .. } if is_replica(host) => {
                 let Ok(observer) = Replay::new(&header.plan, self.now) else {

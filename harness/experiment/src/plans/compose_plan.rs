@@ -167,7 +167,7 @@ struct Replica {
 
 /// Returns the services of the candidates. The list is empty if the servers elect among themselves.
 fn candidate_services(plan: &Plan, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
-    let known: Vec<_> = services.keys().copied().into_iter().collect();
+    let known: Vec<_> = services.keys().copied().collect();
     let Some(named) = &plan.compose.candidates else {
         let replicated = services
             .iter()

@@ -32,11 +32,7 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, String> {
                 .any(|start| name.starts_with(start))
     };
     let entries = path.read_dir().map_err(|error| error.to_string())?.flatten();
-    let mut files: Vec<_> = entries
-        .map(|entry| entry.path())
-        .filter(is_manifest)
-        .into_iter()
-        .collect();
+    let mut files: Vec<_> = entries.map(|entry| entry.path()).filter(is_manifest).collect();
     files.sort();
     match files.is_empty() {
         true => Err("the folder has none: name the one with the YAML files, such as config/crd/bases".into()),

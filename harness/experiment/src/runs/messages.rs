@@ -42,7 +42,6 @@ impl Harness {
                         sent: message.sent,
                         arrived: message.arrived,
                     })
-                    .into_iter()
                     .collect::<Vec<_>>()
             }
             _ => with_hosts!(captured(run, memory, window, &describe))?,

@@ -61,7 +61,7 @@ impl Laboratory {
         let script = &mut header.plan.script;
         let phase = case.share(case.seed % 34);
         for fault in script.iter_mut() {
-            fault.at = fault.at + phase;
+            fault.at += phase;
             fault.lasting = Nanos(fault.lasting.0 / 100 * case.stretch);
         }
         if let Some(first) = script.first().filter(|_| case.has_unrelated_fault) {

@@ -19,7 +19,7 @@ fn slowness_explains_no_finding_that_counts_at_any_speed() {
             let run = laboratory.run_with_stalls(&case, Nanos(case.lease.0 / 100 * percent));
             let said = run.judge();
             let header = &run.header;
-            let proven = proven_at_any_speed(&header, &run.events, &said.verdicts);
+            let proven = proven_at_any_speed(header, &run.events, &said.verdicts);
             assert!(
                 case.mistake.is_some() || proven.is_empty(),
                 "{percent} %: {case:?}\n{proven:?}"

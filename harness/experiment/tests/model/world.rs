@@ -261,7 +261,7 @@ impl Cluster {
         let host = name(host);
         let event = Box::new(WorldEvent::EventReported {
             host,
-            what: UnsolicitedEvent::Wrote(Box::new(write)).into(),
+            what: UnsolicitedEvent::Wrote(Box::new(write)),
         });
         // The tap reports in batches.
         self.agenda.add(

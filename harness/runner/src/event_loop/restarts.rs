@@ -149,7 +149,7 @@ impl Loop<'_> {
             return self.record(now, Process::Control, Kind::Info, body, None);
         }
         *state = HostState::RunningSince(now);
-        *restarts = *restarts + 1;
+        *restarts += 1;
         let id = self.state.allocate_request_id();
         self.restarts.pending.insert(id, host);
         self.input.world.start_action(id, &Action::Start { hosts: vec![host] });

@@ -37,12 +37,7 @@ impl Observation {
 
     /// Counts the faults with these ids in each episode that has begun.
     pub fn count_by_episode(&self, faults: &BTreeSet<u32>) -> BTreeMap<u32, usize> {
-        let mut counts: BTreeMap<_, _> = self
-            .episode_starts
-            .keys()
-            .map(|number| (*number, 0))
-            .into_iter()
-            .collect();
+        let mut counts: BTreeMap<_, _> = self.episode_starts.keys().map(|number| (*number, 0)).collect();
         let injections = self.script.iter().flat_map(|fault| &fault.injected);
         let counted = injections.filter(|injection| faults.contains(&injection.id));
         for number in counted.filter_map(|injection| self.episode_at(injection.at)) {

@@ -67,7 +67,7 @@ impl<'a> Times<'a> {
                 ScenarioError::Invalid(format!(
                     "invalid time '{expression}': expected a sum such as \"N + 2.5T + 1s\", of durations and \
                      multiples of {}",
-                    self.0.keys().copied().into_iter().collect::<Vec<_>>().join(", ")
+                    self.0.keys().copied().collect::<Vec<_>>().join(", ")
                 ))
             })
     }

@@ -164,7 +164,7 @@ impl Listing for Etcd {
         if reply["more"] == true {
             return Err(too_many("keys"));
         }
-        let mut entries: Vec<_> = items(&reply["kvs"]).into_iter().collect();
+        let mut entries: Vec<_> = items(&reply["kvs"]).collect();
         entries.sort_by_key(|entry| number(&entry["create_revision"]));
         self.read_details(&entries, &reply["header"]["revision"]).await?;
         let mut locks = Vec::<Held<Entry>>::new();

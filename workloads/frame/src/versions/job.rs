@@ -57,7 +57,7 @@ impl Job<'_> {
             return read(&out);
         }
         let output = read(&out)? + &read(&err)?;
-        let lines: Vec<_> = output.lines().into_iter().collect();
+        let lines: Vec<_> = output.lines().collect();
         let command = words.join(" ");
         let tail = lines[lines.len().saturating_sub(15)..].join("\n");
         Err(FetchError::Failed(format!(

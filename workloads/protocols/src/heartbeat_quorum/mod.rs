@@ -120,7 +120,7 @@ impl Member {
             if self.mutant != Some(Mutant::KeepOldAnswers) {
                 self.supporters = BTreeSet::from([cx.id]);
             }
-            self.round = self.round + 1;
+            self.round += 1;
             self.round_end = cx.now + self.timers.timeout;
         }
         self.deadline = self.round_end.min(cx.now + self.timers.heartbeat);

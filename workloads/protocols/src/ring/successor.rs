@@ -55,7 +55,7 @@ impl Successors {
     /// Returns the members to ping next. First skips the successor if it has left too many pings unanswered.
     pub fn next_ping_targets(&mut self) -> impl Iterator<Item = NodeId> {
         if self.unanswered >= MAX_UNANSWERED && self.skipped + 1 < self.order.len() {
-            self.skipped = self.skipped + 1;
+            self.skipped += 1;
             self.unanswered = 0;
         }
         self.unanswered += 1;

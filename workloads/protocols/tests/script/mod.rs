@@ -279,7 +279,7 @@ impl Cluster {
     fn step(&mut self, at: Name, event: Event) {
         let now = self.now;
         let Some(raft) = &mut self.host(at).raft else { return };
-        for effect in raft.step(now, event).into_iter().collect::<Vec<_>>() {
+        for effect in raft.step(now, event).collect::<Vec<_>>() {
             self.carry_out(at, effect);
         }
     }

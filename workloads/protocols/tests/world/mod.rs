@@ -265,7 +265,7 @@ impl World {
         let Some(raft) = &mut self.hosts[i].raft else {
             return Ok(());
         };
-        let effects: Vec<_> = raft.step(self.now, event).into_iter().collect();
+        let effects: Vec<_> = raft.step(self.now, event).collect();
         self.carry_out(i, effects)?;
         self.observer.disk(&self.hosts[i], self.sent)?;
         self.observer.logs(&self.hosts, self.sent)
@@ -276,7 +276,7 @@ impl World {
         let Some(raft) = &mut self.hosts[i].raft else {
             return Ok(());
         };
-        let mut effects: Vec<_> = raft.step(self.now, event).into_iter().collect();
+        let mut effects: Vec<_> = raft.step(self.now, event).collect();
         effects.truncate(self.rng.random_range(0..=effects.len()));
         self.carry_out(i, effects)?;
         self.hosts[i].raft = None;

@@ -19,7 +19,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
             observe.filter(|signal| plan.subject() != Subject::Database || Some(*signal) != deploy.judged_signal());
         let checked = observe.map_or(Ok(()), |observe| {
             let needs_no_signal = plan.shape().has_job_rows() || deploy.shape.is_some();
-            signal::check(&observe, needs_no_signal)
+            signal::check(observe, needs_no_signal)
         });
         checked.map_err(|why| format!("[deploy.{role}.observe]: {why}"))?;
     }

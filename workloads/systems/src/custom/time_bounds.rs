@@ -145,7 +145,7 @@ fn with_option(
         let source = format!("the option {option} in the plan");
         return Ok(Some(bounded(guarantee, with_working_timers(), bound, &source)));
     }
-    let planned = plan.deploy.promises.get(&guarantee.into());
+    let planned = plan.deploy.promises.get(&guarantee);
     if default.is_none() && planned.is_some_and(|holds| holds.0 != Holds::Never) {
         return Err(format!(
             "the promise {} needs a time: set the option {option}, or failure-timeout in [deploy]",

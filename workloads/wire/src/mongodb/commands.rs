@@ -186,7 +186,7 @@ impl Command {
             let index = number(upserted, "index").unwrap_or(-1) as usize;
             if let Some(outcome @ None) = outcomes.get_mut(index).filter(|_| !self.has_list) {
                 *outcome = Some(Outcome::Ok);
-                named = named + 1;
+                named += 1;
             }
         }
         let wanted = outcomes.iter().filter(|outcome| outcome.is_none()).count() as u64;

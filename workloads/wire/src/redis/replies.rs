@@ -84,7 +84,7 @@ impl Replies {
             self.ignored = self.ignored.saturating_add(children) - u64::from(!is_attribute);
         } else if let Some(reply) = &mut self.current {
             reply.items.extend((reply.items.len() < MAX_OPEN).then_some(value));
-            self.items = self.items - 1;
+            self.items -= 1;
             self.ignored = children;
         } else {
             self.current = Some(Reply {

@@ -103,12 +103,7 @@ impl<'a> ComposeCommand<'a> {
         };
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
-            let lines: Vec<_> = errors
-                .lines()
-                .map(str::trim)
-                .filter(|line| !line.is_empty())
-                .into_iter()
-                .collect();
+            let lines: Vec<_> = errors.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
             let cause = lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ");
             bail!(
                 "`docker compose {}` failed for {}: {cause}",

@@ -131,7 +131,6 @@ mod tests {
         items(&model["services"]["db"]["entrypoint"])
             .skip(1)
             .map(text)
-            .into_iter()
             .collect::<Vec<_>>()
             .join("|")
     }

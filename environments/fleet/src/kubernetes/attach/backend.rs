@@ -98,7 +98,7 @@ impl AttachedPods {
     /// Cuts the hosts from the API server that are not on its side, and reconnects the others.
     fn update_api_cuts(&self, state: &mut State) -> Result<Vec<Proof>, String> {
         let down = self.fleet.hosts_that_are_down();
-        let hosts: Vec<_> = state.pods.keys().copied().into_iter().collect();
+        let hosts: Vec<_> = state.pods.keys().copied().collect();
         let wanted = &state.blocked.without_api(&hosts) - &down;
         let before = &std::mem::replace(&mut state.cut_from_api, wanted.clone()) - &down;
         let cut: Vec<_> = (&wanted - &before).into_iter().collect();

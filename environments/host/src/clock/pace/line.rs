@@ -169,7 +169,7 @@ mod tests {
             );
             assert_eq!(next.real_wait(now, next.time_at(now + SECOND)), SECOND);
             line = next;
-            now = now + SECOND;
+            now += SECOND;
         }
         assert_eq!(line.real_wait(now, i64::MIN), 0);
     }

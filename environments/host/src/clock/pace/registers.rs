@@ -26,7 +26,7 @@ impl Regs {
 
     /// Returns the registers with which a thread makes the call again that it has just entered.
     pub fn before_system_call(mut self) -> Regs {
-        self.0.rip = self.0.rip - 2;
+        self.0.rip -= 2;
         self.0.rax = self.0.orig_rax;
         self
     }

@@ -290,7 +290,7 @@ impl Tracer {
 
     fn write_clocks(&mut self) {
         self.parameters = self.line.parameters(&self.skew);
-        for pid in self.processes.keys().copied().into_iter().collect::<Vec<_>>() {
+        for pid in self.processes.keys().copied().collect::<Vec<_>>() {
             self.write_clocks_of(pid);
         }
     }

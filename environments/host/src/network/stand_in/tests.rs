@@ -83,12 +83,7 @@ fn a_mail_counts_at_its_end_and_is_decoded() {
         Subject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\nContent-Transfer-Encoding: quoted-printable\n\n..no=3D7\n.\n\
         DATA\nRCPT TO:<z@a>\nDATA\nSubject: cut\n";
     let (output, mails, _) = talk(input, |session| smtp::serve(session, &|| unreachable!()));
-    let codes = output
-        .lines()
-        .map(|line| &line[..3])
-        .into_iter()
-        .collect::<Vec<_>>()
-        .join(" ");
+    let codes = output.lines().map(|line| &line[..3]).collect::<Vec<_>>().join(" ");
     assert_eq!(codes, "220 250 334 334 235 250 250 250 354 250 503 250 354");
     assert_eq!(
         mails.iter().map(|mail| mail.line.as_str()).collect::<Vec<_>>(),

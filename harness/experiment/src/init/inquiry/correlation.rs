@@ -88,7 +88,7 @@ pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
 /// Returns the locks of keys that the server knows only by a number, if there is one lock and one grant for each.
 fn unnamed_locks(timeline: &Timeline, keys: usize) -> Option<Lock> {
     let starts: Vec<_> = timeline.reigns.iter().map(|reign| (reign.start, reign.host)).collect();
-    let grants: Vec<_> = timeline.view.grants().into_iter().collect();
+    let grants: Vec<_> = timeline.view.grants().collect();
     let is_alike = grants.len().abs_diff(starts.len()) * 10 <= starts.len();
     let fits = timeline.signal.has_keys() && is_alike && correspond(&starts, &grants, timeline.view.now());
     Some(Lock::of(&grants)).filter(|lock| fits && lock.keys.len() == keys)

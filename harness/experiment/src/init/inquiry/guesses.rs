@@ -150,7 +150,7 @@ fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
     let port = |(host, text): (Name, &str)| Some((host, text.rsplit_once(':')?.1.parse().ok()?));
     let (address, first) = facts(Fact::Address).next()?.1.rsplit_once(':')?;
     let mut ports: BTreeMap<_, _> = facts(Fact::Address).filter_map(port).collect();
-    let port = match ports.values().into_iter().collect::<BTreeSet<&u16>>().len() {
+    let port = match ports.values().collect::<BTreeSet<&u16>>().len() {
         1 => first,
         _ => "{port}",
     };

@@ -118,12 +118,7 @@ impl<'a> Timeline<'a> {
     /// Returns `true` if only leaders logged `lines`, and old leaders that have run since their fault. An old leader
     /// that works on is the bug that a run must find.
     pub fn is_work(&self, lines: &[(Nanos, Name)], episodes: &[Episode]) -> bool {
-        let ends: Vec<_> = self
-            .view
-            .entries()
-            .filter(|(.., entry)| entry.is_none())
-            .into_iter()
-            .collect();
+        let ends: Vec<_> = self.view.entries().filter(|(.., entry)| entry.is_none()).collect();
         lines.iter().all(|&(time, host)| {
             let has_ended = |since| ends.iter().any(|end| end.1 == host && (since..time).contains(&end.0));
             let is_old_leader =

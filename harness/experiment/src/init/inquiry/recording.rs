@@ -88,7 +88,7 @@ impl Recording {
             Body::Step(host, step) if self.first_fault.is_none() => self.steps.push((*host, step.as_ref().clone())),
             Body::Unread(host, traffic) => _ = self.unread.entry(*host).or_insert(traffic.describe(*host)),
             Body::Lock(server, lock) => {
-                let is_independent = self.witnesses.get(&server).is_some_and(|witness| !witness.replicated);
+                let is_independent = self.witnesses.get(server).is_some_and(|witness| !witness.replicated);
                 if !is_independent || self.majorities.counts(*server, lock) {
                     self.grants.apply(*server, lock.as_ref().clone(), now);
                 }

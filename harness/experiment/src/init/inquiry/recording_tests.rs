@@ -35,7 +35,7 @@ fn replay(evidence: &str) -> (Finding, Vec<Event>) {
             }
             Err(_) => {
                 events.push(Event::read_line(line.as_bytes()).unwrap());
-                recording.apply_event(&events.last().unwrap());
+                recording.apply_event(events.last().unwrap());
             }
         }
     }

@@ -135,7 +135,7 @@ impl Signal {
     }
 
     pub(super) fn of_lines(elected: String, deposed: Option<String>, rank: Rank) -> Signal {
-        let mut observe = Observe {
+        let observe = Observe {
             elected: Some(elected),
             deposed,
             ..Observe::default()

@@ -113,7 +113,7 @@ impl Reading {
     /// Returns its days in two years, one of which is a leap year.
     fn sample(&self) -> Vec<Date> {
         let days = date(2024, 1, 1).series(jiff::Span::new().days(1)).take(731);
-        days.filter(|day| self.has_day(*day)).into_iter().collect()
+        days.filter(|day| self.has_day(*day)).collect()
     }
 
     /// Names its weekdays, or else says how day and weekday combine.
@@ -131,7 +131,6 @@ impl Reading {
         format!(
             "the weekday is {}",
             own.map(|weekday| format!("{weekday:?}"))
-                .into_iter()
                 .collect::<Vec<_>>()
                 .join(" or ")
         )

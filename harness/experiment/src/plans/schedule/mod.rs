@@ -187,7 +187,7 @@ fn dates_after(deploy: &Deploy, now: i64) -> Result<Option<Dates>, String> {
     }
     let times = std::iter::successors(schedule.first(deploy.time_change, now), |time| schedule.after(*time));
     let mut times = times.take_while(|time| *time < now + 30 * YEAR);
-    let mut all: Vec<_> = times.by_ref().take(MAX_TICKS / 10).into_iter().collect();
+    let mut all: Vec<_> = times.by_ref().take(MAX_TICKS / 10).collect();
     let mut gaps: Vec<_> = all.windows(2).map(|pair| pair[1] - pair[0]).collect();
     gaps.sort_unstable();
     if all.len() < MIN_TICKS {

@@ -27,7 +27,7 @@ pub struct CorpusFiles {
 
 impl CorpusFiles {
     pub fn new(folder: PathBuf, plan: &Plan, shard: Option<Shard>) -> CorpusFiles {
-        let mut masked = splitbrain_core::secrets::masked_plan(&plan);
+        let mut masked = splitbrain_core::secrets::masked_plan(plan);
         // The title changes no run. A run adds the grace period, which the plans of earlier releases lack.
         masked.deploy.title = None;
         masked.deploy.grace = None;

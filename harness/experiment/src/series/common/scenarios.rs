@@ -84,7 +84,7 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     let visible = entries
         .flatten()
         .filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
-    let mut files: Vec<_> = visible.map(|entry| entry.path()).into_iter().collect();
+    let mut files: Vec<_> = visible.map(|entry| entry.path()).collect();
     files.retain(|path| {
         path.extension()
             .is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))

@@ -100,7 +100,7 @@ pub trait FreshRuns: Sized {
                         .filter(|(_, run)| run.observation.finding_of_kind(kind).is_some());
                     let rate = so_far.rates.entry(kind.clone()).or_default();
                     rate.hits = hits.count() as u32;
-                    rate.runs = rate.runs + batch.len() as u32;
+                    rate.runs += batch.len() as u32;
                 }
                 so_far.runs.extend(batch.into_iter().map(|(_, run)| run));
             },

@@ -145,8 +145,8 @@ impl Card<'_> {
         for (index, entry) in self.entries.iter().enumerate() {
             if let Some((trial, row)) = entry.trial.as_ref().map(|trial| (trial, self.row(index))) {
                 grid.trials.push(cell(trial, row.seen(), &row.summary));
-                total.runs = total.runs + row.runs;
-                total.seconds = total.seconds + row.seconds;
+                total.runs += row.runs;
+                total.seconds += row.seconds;
             }
         }
         let skipped = self.steps.iter().flat_map(|steps| &steps.skipped);

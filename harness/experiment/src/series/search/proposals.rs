@@ -394,7 +394,6 @@ mod tests {
         };
         let plan = plans.iter().find(waits_for_vote).unwrap();
         let registry = crate::Registry::new();
-        let plan = plan;
         let patterns =
             crate::plans::fault_inputs::fault_trigger_log_patterns(plan, &*registry.system_of(plan).unwrap());
         assert!(format!("{patterns:?}").contains("voted for"), "{patterns:?}");

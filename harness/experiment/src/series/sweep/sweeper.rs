@@ -131,7 +131,7 @@ impl<'a> Sweeper<'a> {
                 runs: self.outcome.runs,
                 elapsed: self.began.elapsed(),
             });
-            let batch: Vec<_> = queue.drain(..self.runs.jobs.min(queue.len())).into_iter().collect();
+            let batch: Vec<_> = queue.drain(..self.runs.jobs.min(queue.len())).collect();
             let plan_of = |index: &usize| trial(scenario, self.plan, &self.outcome.points[*index], election);
             let plans: Vec<_> = batch.iter().map(plan_of).collect();
             for ((index, plan), run) in batch.into_iter().zip(&plans).zip(self.runs.execute(&plans)?) {
@@ -285,7 +285,7 @@ fn trial(scenario: &Scenario, base: &Plan, point: &SweepPoint, election: Nanos) 
 /// Adds the result of a trial to its point. A failed run has no course. Returns whether the run has covered the point.
 pub fn add_trial(point: &mut SweepPoint, course: Option<&Course>, validity: Validity, findings: &[Finding]) -> bool {
     let status = course.map_or(PointStatus::Failed, |course| course.status(point.role));
-    point.runs = point.runs + 1;
+    point.runs += 1;
     point.status = point.status.max(status);
     if status != PointStatus::Covered {
         return false;

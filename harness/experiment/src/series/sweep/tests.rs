@@ -14,7 +14,7 @@ fn prepared(system: &str, nodes: u32) -> Result<(Plan, Vec<Scenario>), Error> {
         nodes,
         ..Plan::new(system, Environment::Local)
     };
-    prepare(&Registry::new(), &plan, &SweepOptions::default()).map(|(plan, all)| (plan, all))
+    prepare(&Registry::new(), &plan, &SweepOptions::default())
 }
 
 /// n1 lags, and the unit is 500 ms.

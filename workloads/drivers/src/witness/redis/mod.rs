@@ -220,8 +220,8 @@ impl Redis {
         if self.load.0.elapsed() >= Duration::from_secs(1) {
             self.load = (Instant::now(), 0, 0);
         }
-        self.load.1 = self.load.1 + commands;
-        self.load.2 = self.load.2 + changes;
+        self.load.1 += commands;
+        self.load.2 += changes;
         if self.monitor.is_none() || (self.load.1 <= MAX_COMMANDS && self.load.2 <= MAX_CHANGES) {
             return Ok(());
         }

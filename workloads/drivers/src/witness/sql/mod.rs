@@ -160,7 +160,7 @@ fn column(row: &Row, index: usize) -> Option<&str> {
 impl Dialect {
     /// Returns `text` as a literal that no setting of the server reads differently.
     fn literal(self, text: &str) -> String {
-        let digits: String = text.bytes().map(|byte| format!("{byte:02x}")).into_iter().collect();
+        let digits: String = text.bytes().map(|byte| format!("{byte:02x}")).collect();
         match self {
             Dialect::Postgres => format!("convert_from(decode('{digits}', 'hex'), 'UTF8')"),
             Dialect::MySql => format!("_utf8mb4 X'{digits}'"),

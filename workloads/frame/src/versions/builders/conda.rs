@@ -38,12 +38,7 @@ fn exact_build(file: &str) -> String {
 }
 
 fn install(job: &Job, folder: &Path) -> Result<()> {
-    let builds: Vec<_> = job
-        .pinned_hashes()?
-        .keys()
-        .map(|file| exact_build(file))
-        .into_iter()
-        .collect();
+    let builds: Vec<_> = job.pinned_hashes()?.keys().map(|file| exact_build(file)).collect();
     let unpacked = job.work.join("unpacked");
     let root = job.work.join("root");
     for file in job.obtain(job.work, "conda-forge", || download(job, &builds))? {

@@ -137,7 +137,7 @@ pub(super) async fn watch_as_client(
             _ = ticks.tick() => {
                 // A partition can fail the call.
                 let _ = socket.try_send_to(QUESTION, (address, GATE_PORT).into());
-                silence = silence + INTERVAL;
+                silence += INTERVAL;
                 is_serving = None;
                 if silence < Duration::from(splitbrain_core::event::SILENCE) {
                     continue;

@@ -79,7 +79,6 @@ async fn select(query: &str, database: Option<&str>, port: u16, settings: &Obser
             (Some(database), Some((start, _))) => format!("{start}{{port}}/{database}"),
             _ => login,
         })
-        .into_iter()
         .collect();
     let variables = Variables::read(&logins, &Wait::new(LIMIT)).await.unwrap_or_default();
     let query = query.trim().trim_end_matches(';');

@@ -221,7 +221,7 @@ impl LineRules {
             return self.compare(line, leadership);
         } else if signals.is_work {
             self.last_work = self.tick;
-            self.work_lines = self.work_lines + 1;
+            self.work_lines += 1;
         }
         if let Some(keys) = &mut self.keys {
             return keys.read_line(line, signals, &self.patterns, self.tick, leadership);

@@ -95,7 +95,7 @@ impl WatchedPage {
             let new = general.unwrap_or(new);
             if new != *value && *changes < MAX_CHANGES {
                 *value = new;
-                *changes = *changes + 1;
+                *changes += 1;
                 leadership.report_observation(Observation::Field {
                     url: self.url.clone(),
                     place: place.clone(),

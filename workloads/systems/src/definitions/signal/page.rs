@@ -31,12 +31,7 @@ impl Page {
         } else {
             &self.errors
         };
-        let lines: Vec<_> = text
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty())
-            .into_iter()
-            .collect();
+        let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         // Python names the error in the last line. Most other programs name it in the first line.
         let is_traceback = lines.first().is_some_and(|line| line.starts_with("Traceback"));
         let line = if is_traceback { lines.last() } else { lines.first() };

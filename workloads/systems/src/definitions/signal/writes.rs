@@ -9,7 +9,7 @@ pub(super) fn check(patterns: &WritePatterns) -> Result<(), String> {
     }
     for (position, pattern) in all.iter().enumerate() {
         let regex = compile("writes", pattern)?;
-        let groups: Vec<_> = regex.capture_names().flatten().into_iter().collect();
+        let groups: Vec<_> = regex.capture_names().flatten().collect();
         let problem = match groups.iter().find(|group| !WriteEvent::GROUPS.contains(group)) {
             Some(name) => format!("has the unknown group '{name}': name it key, job or token, or remove the name"),
             None if regex.is_match("") && regex.is_match("\u{1}") => {

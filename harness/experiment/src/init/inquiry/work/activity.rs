@@ -373,7 +373,7 @@ fn acts_on(track: &Track, lock: &str) -> bool {
 }
 
 fn is_regular(times: impl Iterator<Item = Nanos> + Clone) -> bool {
-    let mut all: Vec<_> = gaps(times).into_iter().collect();
+    let mut all: Vec<_> = gaps(times).collect();
     all.sort_unstable();
     all.is_empty() || all[all.len() / 10] * 5 >= all[all.len() * 9 / 10] * 4
 }
