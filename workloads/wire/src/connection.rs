@@ -114,18 +114,18 @@ fn recognise(direction: Direction, bytes: &[u8]) -> Result<Option<Protocol>> {
     Ok(Some(match (direction, bytes) {
         _ if bytes.len() < 6 => return Ok(None),
         // Packet 0 is a greeting of version 10, or an error.
-        (ToClient, [_, _, 0, 0, 10 | 0xff, ..]) => Protocol::Mysql,
+        (ToClient, [_, _, 0, 0, 10 | 0xff, ..]) => Protocol::MySql,
         (ToServer, [0x16, 3, 1..=4, ..]) => return Err(Unreadable::Tls),
         // The major version is 3, or 1234 in the requests for encryption and cancellation.
         (ToServer, [0, 0, _, _, 0, 3, ..] | [0, 0, 0, _, 0x04, 0xd2, ..]) => Protocol::Postgres,
         // The request for a session has version 0. Its password has 0 or 16 bytes, and a flag can follow.
-        (ToServer, [0, 0, 0, 28 | 29 | 44 | 45, 0, 0, ..]) => Protocol::Zookeeper,
+        (ToServer, [0, 0, 0, 28 | 29 | 44 | 45, 0, 0, ..]) => Protocol::ZooKeeper,
         // HTTP/2 begins with the preface of the client, or with the settings of the server.
         (ToServer, [b'P', b'R', b'I', b' ', b'*', ..]) | (ToClient, [0, 0, _, 4, 0, 0, ..]) => Protocol::Etcd,
         (ToServer, [_, _, _, 0..=2, ..]) => match bytes.get(8..16) {
             None => return Ok(None),
             // The message answers none, and is an OP_QUERY, an OP_COMPRESSED or an OP_MSG.
-            Some([0, 0, 0, 0, 0xd4 | 0xdc | 0xdd, 7, 0, 0]) => Protocol::Mongodb,
+            Some([0, 0, 0, 0, 0xd4 | 0xdc | 0xdd, 7, 0, 0]) => Protocol::MongoDb,
             Some(_) => return Err(Unreadable::UnknownProtocol),
         },
         (ToServer, [b'*', b'1'..=b'9', ..] | [b'P', b'I', b'N', b'G', b'\r', ..]) => Protocol::Redis,
@@ -137,7 +137,7 @@ fn recognise(direction: Direction, bytes: &[u8]) -> Result<Option<Protocol>> {
 /// MySQL agrees on its formats at the start, and clients of Redis often have unanswered commands.
 fn recognise_joined(direction: Direction, bytes: &[u8]) -> Result<Option<Protocol>> {
     match (recognise(direction, bytes), bytes) {
-        (found @ Ok(Some(Protocol::Http | Protocol::Mongodb)), _) => found,
+        (found @ Ok(Some(Protocol::Http | Protocol::MongoDb)), _) => found,
         (_, [0x17, 3, 3, ..]) => Err(Unreadable::Tls),
         (_, [b'Q', 0, _, _, _, b'\t'..=b'z', .., 0]) | (Err(_), [b'Q' | b'P', 0, ..]) => Ok(Some(Protocol::Postgres)),
         (Ok(None), _) => Ok(None),
@@ -149,11 +149,11 @@ fn decoder(protocol: Protocol, joined: bool) -> Box<dyn Decoder> {
     match protocol {
         Protocol::Postgres if joined => Box::new(postgres::Postgres::joined()),
         Protocol::Postgres => Box::<postgres::Postgres>::default(),
-        Protocol::Mysql => Box::<mysql::Mysql>::default(),
+        Protocol::MySql => Box::<mysql::Mysql>::default(),
         Protocol::Redis => Box::<redis::Redis>::default(),
-        Protocol::Mongodb => Box::<mongodb::Mongodb>::default(),
+        Protocol::MongoDb => Box::<mongodb::Mongodb>::default(),
         Protocol::Etcd => Box::<etcd::Grpc>::default(),
-        Protocol::Zookeeper => Box::<zookeeper::Zookeeper>::default(),
+        Protocol::ZooKeeper => Box::<zookeeper::Zookeeper>::default(),
         Protocol::Http => Box::<http::Http>::default(),
         Protocol::Smtp => unreachable!("no bytes are recognised as SMTP"),
     }

@@ -4,6 +4,8 @@ use crate::batch::{self, Batch};
 use splitbrain_core::writes::{UnreadTraffic, WriteChange};
 use std::fmt;
 
+pub use splitbrain_core::writes::WriteProtocol as Protocol;
+
 /// The direction of bytes. The client is the side that opened the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
@@ -11,43 +13,6 @@ pub enum Direction {
     ToServer,
     /// From the server to the client.
     ToClient,
-}
-
-/// A protocol that can be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Protocol {
-    /// PostgreSQL.
-    Postgres,
-    /// MySQL and MariaDB.
-    Mysql,
-    /// RESP2 and RESP3.
-    Redis,
-    /// MongoDB.
-    Mongodb,
-    /// Version 3 of the API of etcd.
-    Etcd,
-    /// ZooKeeper.
-    Zookeeper,
-    /// HTTP/1.0 and HTTP/1.1.
-    Http,
-    /// SMTP. It has no decoder, so only a server can report its requests.
-    Smtp,
-}
-
-impl Protocol {
-    /// The name in lower case.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Postgres => "postgres",
-            Self::Mysql => "mysql",
-            Self::Redis => "redis",
-            Self::Mongodb => "mongodb",
-            Self::Etcd => "etcd",
-            Self::Zookeeper => "zookeeper",
-            Self::Http => "http",
-            Self::Smtp => "smtp",
-        }
-    }
 }
 
 /// What the bytes of a connection have shown.

@@ -15,13 +15,11 @@ impl Request {
         let second_word = || self.line.split(' ').nth(1).unwrap_or_default();
         let object = match self.protocol {
             _ if self.commits => return None,
-            Protocol::Postgres | Protocol::Mysql | Protocol::Mongodb if self.read_only && !self.kind.contains(' ') => {
+            Protocol::Postgres | Protocol::MySql | Protocol::MongoDb if self.read_only && !self.kind.contains(' ') => {
                 return None;
             }
-            Protocol::Postgres | Protocol::Mysql | Protocol::Mongodb => self.detail.clone(),
             Protocol::Redis if self.detail.is_empty() => return None,
-            Protocol::Redis => self.detail.clone(),
-            Protocol::Etcd | Protocol::Zookeeper => without_values(second_word()),
+            Protocol::Etcd | Protocol::ZooKeeper => without_values(second_word()),
             Protocol::Http => {
                 let path = second_word().trim_start_matches(|letter| letter != '/');
                 let method = self.kind.split(' ').next()?;
@@ -29,6 +27,7 @@ impl Request {
                 return Some(format!("{method} {}", without_values(path)));
             }
             Protocol::Smtp => return None,
+            _ => self.detail.clone(),
         };
         let kind = self.kind.split(' ').map(|word| {
             if word.starts_with(['(', '?']) {

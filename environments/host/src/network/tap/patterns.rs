@@ -2,7 +2,7 @@
 //!
 //! The tap of a survey has no patterns. Each request that can be work is then a write, with its whole line as the job.
 use regex::Regex;
-use splitbrain_core::writes::{WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
+use splitbrain_core::writes::{WriteChange, WriteEvent, WriteOutcome};
 use splitbrain_core::{Nanos, Token};
 use splitbrain_wire::{Outcome, Protocol, Request};
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,7 +147,7 @@ impl Patterns {
             }
         };
         // A path or a key in `writes` stands for the changes of this key.
-        let is_read = request.read_only && matches!(request.protocol, Protocol::Etcd | Protocol::Zookeeper);
+        let is_read = request.read_only && matches!(request.protocol, Protocol::Etcd | Protocol::ZooKeeper);
         let writes = found.into_iter().map(judge);
         writes.filter(|one| !is_read || self.is_begin(&one.write)).collect()
     }
@@ -172,23 +172,10 @@ fn is_of_begins(regex: &Regex) -> bool {
     regex.capture_names().any(|name| name == Some(BEGINS))
 }
 
-pub(super) fn protocol_of(request: &Request) -> WriteProtocol {
-    match request.protocol {
-        Protocol::Postgres => WriteProtocol::Postgres,
-        Protocol::Mysql => WriteProtocol::MySql,
-        Protocol::Redis => WriteProtocol::Redis,
-        Protocol::Mongodb => WriteProtocol::MongoDb,
-        Protocol::Etcd => WriteProtocol::Etcd,
-        Protocol::Zookeeper => WriteProtocol::ZooKeeper,
-        Protocol::Http => WriteProtocol::Http,
-        Protocol::Smtp => WriteProtocol::Smtp,
-    }
-}
-
 fn write(request: &Request, (pattern, [key, job, token]): Match) -> WriteEvent {
     WriteEvent {
         kind: request.kind.clone(),
-        protocol: protocol_of(request),
+        protocol: request.protocol,
         to: None,
         database: request.database.as_deref().map(stored),
         committed: None,

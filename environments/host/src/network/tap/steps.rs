@@ -1,6 +1,5 @@
 //! Turns the requests of one connection into steps.
 use super::findings::Findings;
-use super::patterns::protocol_of;
 use splitbrain_core::Nanos;
 use splitbrain_core::steps::{Disturbance, StepEvent};
 use splitbrain_core::writes::WriteOutcome;
@@ -46,7 +45,7 @@ impl Steps {
         self.completed.push(request.id);
         let event = StepEvent {
             step,
-            protocol: protocol_of(request),
+            protocol: request.protocol,
             to: None,
             outcome: WriteOutcome::Info,
             reads: request.read_only && !request.commits,
