@@ -134,8 +134,6 @@ fn impaired(impairment: &Impairment, hosts: &[Name]) -> Option<String> {
     let list = names(hosts);
     let were = were(hosts);
     Some(match impairment {
-        // These faults have phrases of their own, which name the lock or the request.
-        Impairment::Revoke | Impairment::Write(_) | Impairment::Step(_) => return None,
         Impairment::Connection(fault) if fault.failing_requests().is_some() => {
             format!("On {list}, a proxy was started, at which {fault}.")
         }
@@ -162,7 +160,8 @@ fn impaired(impairment: &Impairment, hosts: &[Name]) -> Option<String> {
         }
         Impairment::Command(commands) => format!("A command injected a fault on {list}: {}", commands.inject),
         Impairment::Point(point) => format!("On {list}, a point was armed: {point}."),
-        Impairment::Reject(_) => return None,
+        // `injection` tells the other faults, with their links or their description.
+        _ => return None,
     })
 }
 
