@@ -9,7 +9,7 @@ fn the_toy_fault_still_applies() {
         .split("diff --git a/")
         .skip(1)
         .collect();
-    assert_eq!(files.len(), 4, "files to touch for a new kind of fault");
+    assert_eq!(files.len(), 5, "files to touch for a new kind of fault");
     for file in files {
         let path = file.split(' ').next().unwrap();
         let text = std::fs::read_to_string(root.join(path)).unwrap_or_default();
