@@ -149,7 +149,7 @@ impl Oracle<'_> {
     }
 
     pub fn has_happened_without_leader(&self, violation: &Anomaly) -> bool {
-        match violation.guarantee {
+        match violation.guarantee.family() {
             Guarantee::ExclusiveWork => self.broken_turns(Nanos::ZERO).next().is_some(),
             Guarantee::ExactlyOnce => self.repeated_jobs(|_| true) > 0,
             Guarantee::Recovery => self.has_stalled(),

@@ -84,7 +84,7 @@ fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
         meets(truth.spans(|state| is_foreign(state.holding[key], state.working[key] & state.running)))
     };
     case.mistake.is_some()
-        && match violation.guarantee {
+        && match violation.guarantee.family() {
             ExclusiveWork => {
                 has_repetition || meets(oracle.crowds(|state| state.working)) || (0..case.keys()).any(trespasses)
             }
