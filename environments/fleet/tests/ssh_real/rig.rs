@@ -125,6 +125,7 @@ impl TestHost {
     pub fn settings(&self, user: &str) -> Ssh {
         let path = |name| self.path(name).display().to_string();
         Ssh {
+            inventory: None,
             reset_command: None,
             remote_dir: None,
             hosts: vec![self.target(user)],

@@ -333,7 +333,7 @@ fn an_attached_redis_loses_the_lock_that_a_standby_was_refused_and_never_a_curso
     // After the revocation, an address names no holder.
     let history = containers.bench.history("candidate");
     let mut locks = history.events.iter().filter_map(|event| match &event.body {
-        (_, splitbrain_core::UnsolicitedEvent::Lock(lock)) => Some(lock),
+        splitbrain_core::Body::Lock(_, lock) => Some(lock),
         _ => None,
     });
     assert_eq!(locks.next_back().unwrap().holder, None);

@@ -1,7 +1,7 @@
 //! Tests that a run which asks rarely still proves short anomalies.
 use crate::common::{Bench, verdict};
 use splitbrain_core::witness::LockChange;
-use splitbrain_core::{Body, Kind, UnsolicitedEvent};
+use splitbrain_core::{Body, Kind};
 use std::fs;
 
 /// c1 always leads. After a fault-free time, c2 works for a tenth of the timeout. With `$CLAIMS`, it also says that it
@@ -98,7 +98,7 @@ fn a_watch_shows_the_locks_between_two_heartbeats() {
         let grants: Vec<_> = events
             .iter()
             .filter_map(|event| match &event.body {
-                Body::Lock(_, lock) if lock.change == LockChange::Granted => Some(lock.key),
+                Body::Lock(_, lock) if lock.change == LockChange::Granted => Some(lock.key.clone()),
                 _ => None,
             })
             .collect();

@@ -1,7 +1,6 @@
 //! Tests of several kinds of built-in servers, of manifests, and of shared folders.
 use crate::common::{Bench, one_large_cluster, verdict};
 use splitbrain_core::Body;
-use splitbrain_core::UnsolicitedEvent;
 use std::fs;
 
 /// `keys` are further keys of `[deploy]`.
@@ -38,7 +37,7 @@ fn a_row_cuts_the_leader_from_its_lock_alone() {
         let mut own = events
             .iter()
             .map(|event| &event.body)
-            .filter(|body| body.0.as_str() == server);
+            .filter(|body| body.host().is_some_and(|host| host.as_str() == server));
         assert!(
             own.any(|body| matches!(body, Body::Witness(_, report) if report.contact)),
             "{server}"

@@ -1,7 +1,7 @@
 //! Tests of runs and scorecards whose time is faster.
 use crate::common::{Bench, elections, faults};
 use serde_json::Value;
-use splitbrain_core::{Body, UnsolicitedEvent};
+use splitbrain_core::Body;
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -30,7 +30,7 @@ fn each_fault_acts_in_the_time_of_the_system() {
     // With timers at real speed, the lease would outlast each fault.
     assert!(faults(&history) == 6 && elections(&history) >= 5);
     let proven = history.events.iter().filter_map(|event| match &event.body {
-        Body::Speed(host, report) => report.proof.map(|_| host),
+        Body::Speed(host, report) => report.proof.as_ref().map(|_| host),
         _ => None,
     });
     assert_eq!(proven.collect::<BTreeSet<_>>().len(), 3);

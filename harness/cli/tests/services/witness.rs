@@ -1,7 +1,7 @@
 //! Tests of the witnesses, of the checkers that read their grants, and of the fault `revoke`.
 use crate::common::{Bench, verdict};
 use splitbrain_core::witness::{DefaultReads, LockChange, LockEvent};
-use splitbrain_core::{Body, Name, UnsolicitedEvent};
+use splitbrain_core::{Body, Name};
 
 const HOLDER: &str = include_str!("witness/holder.py");
 const SIGNAL: &str = "elected = 'acquired'\ndeposed = 'lost'\nwork = 'working'";
@@ -24,7 +24,7 @@ fn run(servers: &str, arguments: &str, observe: &str, fault: &str, code: i32) ->
 
 fn locks(bench: &Bench) -> Vec<LockEvent> {
     let lock = |event: &splitbrain_core::Event| match &event.body {
-        Body::Lock(_, lock) => Some(lock),
+        Body::Lock(_, lock) => Some(lock.as_ref().clone()),
         _ => None,
     };
     bench.history("candidate").events.iter().filter_map(lock).collect()

@@ -1,7 +1,7 @@
 //! Compares the outcomes of the rows of a batch with what the server has stored.
 use crate::common::Bench;
+use splitbrain_core::Body;
 use splitbrain_core::writes::WriteOutcome;
-use splitbrain_core::{Body, UnsolicitedEvent};
 
 /// The table `once` has a unique key, and `many` has none. `ways` has a statement for a list of jobs, by its name.
 const POSTGRES: &str = r#"
@@ -74,7 +74,7 @@ fn compare(server: &str, client: &str, ways: &[(&str, &str)]) {
         .events
         .iter()
         .filter_map(|event| match &event.body {
-            Body::Wrote(_, write) => Some((write.job?, write.outcome)),
+            Body::Wrote(_, write) => Some((write.job.clone()?, write.outcome)),
             _ => None,
         })
         .collect();

@@ -1,7 +1,7 @@
 //! Tests of the writes to etcd and ZooKeeper, with real clients and servers.
 use crate::common::Bench;
+use splitbrain_core::Body;
 use splitbrain_core::writes::WriteOutcome;
-use splitbrain_core::{Body, UnsolicitedEvent};
 
 const ETCD: &str = r#"
 import base64, json, subprocess, urllib.request

@@ -3,8 +3,8 @@
 //! The hosts `c1`, `c2` and `c3` run clients in Python, Perl and PHP. In each round, a client writes in several ways.
 //! The value of a write is `job-HOST-ROUND-WAY`, where the round is its time. A client exits at an unexpected error.
 use crate::common::Bench;
+use splitbrain_core::Body;
 use splitbrain_core::writes::WriteOutcome;
-use splitbrain_core::{Body, UnsolicitedEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
 const CLIENTS: [(&str, &str, &str); 3] = [
@@ -51,9 +51,10 @@ fn compare(protocol: &str, keys: &str, server: &str, dump: &str) {
     bench.run("run plan.toml --seed 1").exits(0);
     let mut writes = Vec::new();
     let mut stored = Vec::new();
-    for event in &bench.history("candidate").events {
+    let history = bench.history("candidate");
+    for event in &history.events {
         match &event.body {
-            Body::Wrote(_, write) => writes.push((write.job.unwrap(), write.outcome)),
+            Body::Wrote(_, write) => writes.push((write.job.clone().unwrap(), write.outcome)),
             Body::KeyEffects { key, .. } => stored.push(key),
             Body::Unread(_, traffic) => panic!("{traffic:?}"),
             _ => {}
