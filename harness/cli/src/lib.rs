@@ -114,7 +114,7 @@ pub use splitbrain_core::{
 };
 pub use splitbrain_experiment::{
     Cancellation, Checker, Error, ErrorKind, FailOn, Harness, MatrixOptions, Progress, Registry, RepeatOptions, Run,
-    ScorecardOptions, SearchGoal, SearchOptions, SearchOutcome, ShrinkOptions, SweepOptions, violation,
+    ScorecardOptions, SearchGoal, SearchOptions, SearchOutcome, ShrinkOptions, SweepOptions, TestOptions, violation,
 };
 pub use splitbrain_frame::System;
 pub use splitbrain_protocols::{Protocol, ProtocolDefinition};

@@ -23,13 +23,13 @@ pub(super) struct Evidence {
 
 impl Evidence {
     pub fn add_event(&mut self, event: &Event) {
-        use Body::{Exited, Fault, Heal, Ready, Started, Surveyed};
-        self.tick = match event.body {
-            Exited { .. } | Fault(_) | Heal(_) | Ready { .. } | Started { .. } | Surveyed { .. } => {
-                self.add(event);
-                None
-            }
-            _ => Some(event.clone()),
+        use Body::{Exited, Fault, Heal, Started};
+        let is_change = matches!(event.body, Exited { .. } | Fault(_) | Heal(_) | Started { .. });
+        self.tick = if is_change || event.body.reporter().is_some() {
+            self.add(event);
+            None
+        } else {
+            Some(event.clone())
         };
     }
 
