@@ -357,7 +357,7 @@ fn an_indexed_job_gives_the_same_histories(cluster: &Cluster) {
     cluster
         .kubectl("wait --for=condition=Complete --timeout=180s job/splitbrain-matrix")
         .unwrap();
-    let paths = |pattern: String| glob::glob(&pattern).unwrap().flatten().into_iter().collect::<Vec<_>>();
+    let paths = |pattern: String| glob::glob(&pattern).unwrap().flatten().collect::<Vec<_>>();
     let histories = || {
         let runs = paths(format!("{}/cells/*/raft/2*", bench.latest("matrix").display()));
         runs.iter().map(|run| history_bytes(run)).collect::<Vec<_>>()
@@ -450,7 +450,7 @@ fn a_workload_is_attached_and_given_back(cluster: &Cluster) {
             .map(|word| word.parse::<u64>().unwrap())
             .collect::<Vec<_>>()
     };
-    let ticks: Vec<_> = counted.lines().map(numbers).into_iter().collect();
+    let ticks: Vec<_> = counted.lines().map(numbers).collect();
     assert!(bench.dir.path().join("cut-2").exists() && ticks.len() > 40, "{counted}");
     assert!(ticks.windows(2).all(|pair| pair[1][0] == pair[0][0] + 1), "{counted}");
     assert!(ticks.windows(2).any(|pair| pair[1][1] >= pair[0][1] + 2), "{counted}");

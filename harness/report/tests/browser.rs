@@ -345,7 +345,7 @@ fn the_page_of_any_history_is_small() {
                 step.fault += 100 * round;
             }
             event.index = made.events.len() as u64;
-            event.time = event.time + end * u64::from(round);
+            event.time += end * u64::from(round);
             made.events.push(event);
         }
     }

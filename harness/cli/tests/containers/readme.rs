@@ -96,7 +96,6 @@ fn with_real_names(arguments: &str, bench: &Bench, hosts: &mut Option<SshHosts>)
             paths
                 .flatten()
                 .map(|path| path.display().to_string())
-                .into_iter()
                 .collect::<Vec<_>>()
                 .join(" ")
         } else {

@@ -79,11 +79,7 @@ fn each_server_is_upgraded() {
     assert!(history.header.versions["nats-server"].contains("2.12.3"));
     for host in ["n1", "n2", "n3"] {
         let log = std::fs::read_to_string(bench.latest("nats").join(format!("logs/{host}-observer.log"))).unwrap();
-        let versions: Vec<_> = log
-            .lines()
-            .filter(|line| line.contains("Version:"))
-            .into_iter()
-            .collect();
+        let versions: Vec<_> = log.lines().filter(|line| line.contains("Version:")).collect();
         assert!(
             !versions[0].ends_with("2.12.3") && versions[1].ends_with("2.12.3"),
             "{versions:?}"

@@ -84,11 +84,7 @@ fn each_call_can_fail_once() {
         let bench = counter(&format!("{{ {point} }}"), "");
         bench.run("run plan.toml --seed 1").exits(0);
         let log = log(&bench);
-        let failures: Vec<_> = log
-            .lines()
-            .filter(|line| line.starts_with("failed"))
-            .into_iter()
-            .collect();
+        let failures: Vec<_> = log.lines().filter(|line| line.starts_with("failed")).collect();
         assert_eq!(failures, [format!("failed {error}")], "{point}");
     }
 }

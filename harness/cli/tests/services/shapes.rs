@@ -63,12 +63,7 @@ fn a_late_clock_runs_a_job_twice_in_the_table() {
     let table =
         "[deploy.effects]\ncommand = 'redis-cli -h s1 lrange sent 0 -1'\ncolumns = ['job', 'writer']\n[[script]]";
     let without_signal = |line: &&str| !line.contains("observe]") && !line.starts_with("job =");
-    let of_rows = CRON_PLAN
-        .lines()
-        .filter(without_signal)
-        .into_iter()
-        .collect::<Vec<_>>()
-        .join("\n");
+    let of_rows = CRON_PLAN.lines().filter(without_signal).collect::<Vec<_>>().join("\n");
     let (_bench, ran) = run(&[("cron.py", CRON), ("plan.toml", &of_rows.replace("[[script]]", table))]);
     let out = ran.exits(1).out;
     assert!(
