@@ -138,7 +138,7 @@ pub(super) fn frame(timeline: &Timeline, title: &str, note: Markup, height: f64,
         figure {
             figcaption { b { (title) } " " span.quiet { (note) } }
             div.scroll tabindex="0" role="group" aria-label=(title) {
-                svg.subject.chart viewBox=(format!("0 {top} {WIDTH} {}", height - top)) role="img" aria-label=(title) {
+                svg.scene.chart viewBox=(format!("0 {top} {WIDTH} {}", height - top)) role="img" aria-label=(title) {
                     @for (n, (fault, (from, to))) in faults.iter().enumerate() {
                         rect class=(format!("band {}", fault.kind.map_or("none", |k| k.name())))
                             x=(coord(*from)) y=(top + 2.0) width=(coord((to - from).max(1.0)))

@@ -169,7 +169,7 @@ impl SvgTimeline<'_> {
         let top = top + self.strip_height(None);
         let height = self.lane_top(top, self.host_indices.len()) + 6.0;
         html! {
-            svg.subject viewBox=(format!("0 0 {} {height}", self.size.width)) role="img" aria-label=(self.label) {
+            svg.scene viewBox=(format!("0 0 {} {height}", self.size.width)) role="img" aria-label=(self.label) {
                 (self.axis(height))
                 text.name x="6" y=(AXIS + 14.0) { "faults" }
                 @for (n, (row, i)) in rows.iter().enumerate() { (self.fault(*row, *i, &rows[n + 1..])) }
