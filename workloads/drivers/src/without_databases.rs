@@ -7,7 +7,7 @@ use crate::url::{InvalidClient, Url};
 pub enum Session {}
 
 impl Session {
-    pub async fn open(_: &Url, _: usize, _: bool) -> Result<Session, Failure> {
+    pub async fn open(_: &Url, _: usize) -> Result<Session, Failure> {
         Err(missing())
     }
 
@@ -24,7 +24,7 @@ pub async fn ask(_: &str, _: &str) -> Result<String, Failure> {
     Err(missing())
 }
 
-pub async fn read_rows(_: &str, _: &str, _: usize) -> Result<Result<Vec<Row>, Failure>, Failure> {
+pub async fn read_rows(_: &str, _: &str, _: usize, _: bool) -> Result<Result<Vec<Row>, Failure>, Failure> {
     Err(missing())
 }
 
