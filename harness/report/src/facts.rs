@@ -3,7 +3,7 @@ use crate::Run;
 use crate::keys::Keys;
 use crate::timeline::Timeline;
 
-/// The timeline of a run, and the reigns of its keys. The first report of a run computes them: see [`Run::facts`].
+/// The timeline of a run, and the reigns of its keys. The first report of a run computes them: see `Run::facts`.
 pub struct Facts {
     /// With keys, it shows whether a host leads any key, and has the failovers of all keys.
     pub(crate) timeline: Timeline,

@@ -4,7 +4,7 @@
 //! - [`child`]: waits for a child process;
 //! - [`threads`]: starts threads that receive no signals;
 //! - [`untrusted`]: reads and writes files that a tested process may have replaced;
-//! - [`stderr_note!`]: prints a message, even if standard error is closed.
+//! - [`stderr_note!`](crate::stderr_note!): prints a message, even if standard error is closed.
 
 pub mod child;
 mod stderr_note;
