@@ -500,10 +500,6 @@ impl Generator for Nemesis {
         self.leaders.watched_key(fault)
     }
 
-    fn awaits_job_at(&self, time: Nanos) -> bool {
-        self.leaders.holders.shape().has_jobs() && self.triggers.is_waiting(self.elapsed(time))
-    }
-
     fn notify(&mut self, event: &Event) {
         // These events are frequent, and most parts of the nemesis do not depend on them.
         match (&event.body, event.kind) {

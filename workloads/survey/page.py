@@ -17,7 +17,7 @@ the value is that of its own example. With a plain lock, the program decides whe
 row judges the library and this program together.
 - `splitbrain init` wrote the plan, and `splitbrain test --seed 1` ran each \
 [scenario](../reference/scenarios.md) once, on three replicas. A row that survived once can fail with other timing.
-- An *unconfirmed* row had a finding at [a higher speed](../guides/speed.md#findings), and was not repeated.
+- An *unconfirmed* row had a finding that needed a confirmation, and was not repeated.
 - *Steps* counts the trials that [disturb one request](../reference/steps.md). `test` runs only the most promising \
 ones, and skips a situation that has a violation without any disturbance.
 - The judgements are model-labelled: a language model compared the logs of the failing rows with the source of the \

@@ -1,82 +1,67 @@
-//! Says at which speed the time of a run has passed.
+//! Compares the time of a run with the real time that it took.
 use splitbrain_core::calendar::Skip;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::{Body, Event, Nanos, Process};
 
-/// The speed of one run.
+/// The two times of one run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SpeedLog {
-    /// Time from the start of the faults phase until the speed first exceeded 1. `None` if it never did.
-    pub real_until: Option<Nanos>,
-    /// Why the run could not be faster.
-    pub obstacle: Option<String>,
-    /// Real time before the faults phase.
+    /// The time that the programs have seen.
+    pub time: Nanos,
+    /// The real time in which it has passed.
+    pub real: Nanos,
+    /// Both times before the faults phase.
+    pub setup: Nanos,
+    /// See [`SpeedLog::setup`].
     pub real_setup: Nanos,
-    /// Each change of the speed, with its time in the faults phase.
-    changes: Vec<(Nanos, u32)>,
-    faults_start: Option<Nanos>,
-    /// Time of the last event, and the speed since then.
-    last: (Nanos, u32),
-    /// Real time from the start of the faults phase to the last event.
-    real: Nanos,
+    /// Why the run could not skip time.
+    pub obstacle: Option<String>,
+    /// What has kept time from jumping for most of the run.
+    pub busy: Option<String>,
 }
 
 impl SpeedLog {
     /// Reads a history.
     pub fn of(events: &[Event]) -> SpeedLog {
         let mut log = SpeedLog::default();
+        let mut factor = 1;
+        let mut passed = Nanos::ZERO;
+        let mut jumped = Nanos::ZERO;
         for event in events.iter().filter(|event| event.process == Process::Control) {
-            let (before, speed) = log.last;
-            let real = Nanos((event.time - before).0 / u64::from(speed.max(1)));
-            match log.faults_start {
-                Some(_) => log.real += real,
-                None => log.real_setup += real,
-            }
-            log.last.0 = event.time.max(before);
-            if let Body::Phase {
-                phase: RunPhase::Faults,
-            } = event.body
-            {
-                log.faults_start = Some(event.time);
-            } else if let Body::Skipped(
-                _,
-                Skip {
-                    duration,
-                    counted: true,
-                },
-            ) = &event.body
-            {
-                log.last.0 += *duration;
-            } else if let Body::Speed(_, report) = &event.body {
-                log.last.1 = report.factor;
-                log.obstacle = log.obstacle.or(report.obstacle.clone());
-                let since_start = event.time - log.faults_start.unwrap_or(event.time);
-                log.changes.push((since_start, report.factor));
-                log.real_until = log.real_until.or((report.factor > 1).then_some(since_start));
+            passed += Nanos((event.time - log.time).0 / factor);
+            log.time = log.time.max(event.time);
+            log.real = passed - jumped;
+            match &event.body {
+                Body::Phase {
+                    phase: RunPhase::Faults,
+                } => {
+                    log.setup = log.time;
+                    log.real_setup = log.real;
+                }
+                Body::Skipped(_, Skip { duration, counted }) if *counted => log.time += *duration,
+                Body::Speed(_, report) => {
+                    factor = report.factor.max(1).into();
+                    jumped = report.skipped.unwrap_or_default();
+                    log.obstacle = log.obstacle.or(report.obstacle.clone());
+                    log.busy.clone_from(&report.busy);
+                }
+                _ => {}
             }
         }
         log
     }
 
+    /// Returns `true` if the programs have seen more than the real time.
+    pub fn is_fast(&self) -> bool {
+        self.real < self.time
+    }
+
     /// Returns the mean speed since the start of the faults phase.
     pub fn mean(&self) -> f64 {
-        match self.faults_start.filter(|_| self.real > Nanos::ZERO) {
-            Some(start) => (self.last.0 - start).as_secs_f64() / self.real.as_secs_f64(),
-            None => 1.0,
+        match self.real - self.real_setup {
+            Nanos::ZERO => 1.0,
+            real => (self.time - self.setup).as_secs_f64() / real.as_secs_f64(),
         }
-    }
-
-    /// Returns `true` if this part of the faults phase had real speed.
-    pub fn was_real_between(&self, from: Nanos, to: Nanos) -> bool {
-        let first = self.changes.iter().rposition(|(at, _)| *at < from).unwrap_or(0);
-        self.changes[first..]
-            .iter()
-            .all(|(at, factor)| *at > to || *factor == 1)
-    }
-
-    /// Returns `true` if everything until this time of the faults phase had real speed.
-    pub fn was_real_until(&self, time: Nanos) -> bool {
-        self.real_until.is_none_or(|until| time < until)
     }
 }
 
@@ -86,24 +71,20 @@ mod tests {
     use splitbrain_core::speed::SpeedReport;
     use splitbrain_core::{Event, Kind};
 
-    #[test]
-    fn the_mean_is_the_ratio_of_both_times() {
-        let speed = |factor| {
-            splitbrain_core::UnsolicitedEvent::Speed(Box::new(SpeedReport {
+    /// Each report has its time, its factor and the skipped time. The faults last from 5 s to 125 s.
+    fn log(reports: [(u64, u32, u64); 2]) -> SpeedLog {
+        let speed = |(seconds, factor, skipped)| {
+            let report = SpeedReport {
                 factor,
-                proof: None,
-                obstacle: None,
-            }))
-            .into_body("n1".parse().unwrap())
+                skipped: Some(Nanos::secs(skipped)),
+                ..SpeedReport::default()
+            };
+            (seconds, Body::Speed("n1".parse().unwrap(), Box::new(report)))
         };
-        let phase = |phase| Body::Phase { phase };
-        let bodies = [
-            (5, phase(RunPhase::Faults)),
-            (15, speed(10)),
-            (115, speed(1)),
-            (125, phase(RunPhase::End)),
-        ];
-        let events = bodies.map(|(seconds, body)| Event {
+        let phases = [(5, RunPhase::Faults), (125, RunPhase::End)].map(|(at, phase)| (at, Body::Phase { phase }));
+        let mut bodies = [reports.map(speed), phases].concat();
+        bodies.sort_by_key(|(seconds, _)| *seconds);
+        let events = bodies.into_iter().map(|(seconds, body)| Event {
             index: 0,
             time: Nanos::secs(seconds),
             process: Process::Control,
@@ -111,16 +92,15 @@ mod tests {
             body,
             error: None,
         });
-        let events = &events;
-        let log = SpeedLog::of(events);
-        assert_eq!((log.mean(), log.real_until), (4.0, Some(Nanos::secs(10))));
-        assert!(log.was_real_until(Nanos::secs(9)) && !log.was_real_until(Nanos::secs(11)));
-        let was_real = |(from, to)| log.was_real_between(Nanos::secs(from), Nanos::secs(to));
-        assert_eq!(
-            [(1, 9), (1, 115), (109, 115), (111, 115)].map(was_real),
-            [true, false, false, true]
-        );
-        assert_eq!(log.real_setup, Nanos::secs(5));
-        assert!(SpeedLog::of(&events[..1]).was_real_until(Nanos::MAX));
+        SpeedLog::of(&events.collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_mean_is_the_ratio_of_both_times() {
+        let jumps = log([(5, 1, 3), (125, 1, 121)]);
+        assert_eq!((jumps.mean(), jumps.real_setup), (60.0, Nanos::secs(2)));
+        let older_release = log([(15, 10, 0), (115, 1, 0)]);
+        assert_eq!((older_release.mean(), older_release.real_setup), (4.0, Nanos::secs(5)));
+        assert!(older_release.is_fast() && !log([(5, 1, 0), (125, 1, 0)]).is_fast());
     }
 }

@@ -303,11 +303,8 @@ fn once(log: &JobLog, state: &State) -> Verdict {
              finished to the table observe, and let the group key name the tick"
         ));
     }
-    // A confirmation ends at its proof, before the last reading.
-    let is_confirmation = state.header.plan.speed_after.is_some() && !state.phases.contains_key(&RunPhase::Final);
-    let has_proof = is_confirmation && of_rows.len() + of_runs.len() > 0;
     let (jobs, repeated) = match (state.shape.has_job_rows(), &log.scan) {
-        (true, None) if !has_proof => return unknown("the run ended before the effects were read"),
+        (true, None) => return unknown("the run ended before the effects were read"),
         (true, Some(Err(error))) => return unknown(&format!("failed to read the effects: {error}")),
         (true, _) if log.rows.is_empty() => return unknown("the command in [deploy.effects] printed no row"),
         (true, _) => (log.rows.len(), of_rows.len()),

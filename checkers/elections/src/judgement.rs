@@ -196,7 +196,5 @@ pub fn rules() -> String {
     text.extend(Reach::TEXTS.map(|(_, name, rule)| format!("| {name} | {rule} |\n")));
     text += "\nEach of these doubts makes a violation a hazard:\n\n";
     text.extend(DOUBTS.map(|(doubt, _)| format!("- {doubt}\n")));
-    text += "\nThese findings count at any speed. Others need a repetition at real speed:\n\n";
-    text.extend(crate::any_speed::PROOFS.map(|(proof, _)| format!("- {proof}\n")));
     text
 }

@@ -22,7 +22,6 @@
 mod acquittal;
 mod active_faults;
 mod address;
-mod any_speed;
 mod applied;
 mod blame;
 mod checker;
@@ -100,7 +99,6 @@ mod write_order;
 #[cfg(test)]
 mod tests;
 
-pub use any_speed::proven_at_any_speed;
 pub use checker::{CheckerInfo, Judge};
 pub use coverage::IDLE_CLOCK_JUMPS;
 pub use job_gaps::JOB_OUTAGE;

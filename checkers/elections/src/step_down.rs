@@ -309,7 +309,8 @@ impl StepDown {
             })
         };
         let signal = state.header.plan.deploy.judged_signal();
-        let usual_gap = TOLERANCE + signal.and_then(|signal| signal.interval).unwrap_or_default();
+        let usual_gap =
+            TOLERANCE + state.header.plan.longest_gap() + signal.and_then(|signal| signal.interval).unwrap_or_default();
         let has_ended = |stretch: &mut Stretch| {
             if reigns[stretch.reign].host != host {
                 return reigns[stretch.reign].end.is_some();

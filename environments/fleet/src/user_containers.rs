@@ -37,8 +37,8 @@ pub(crate) trait UserContainers: Send + Sync {
         false
     }
     /// See [`HostBackend::pace`].
-    fn pace(&self, _: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
-        Err("the time of running containers cannot run faster".into())
+    fn pace(&self, _: PaceOrder) -> Result<Vec<PaceReport>, String> {
+        Err("the time of running containers cannot jump".into())
     }
     /// Returns a function that turns an exit that an agent reports into the exit of the container, or drops it.
     fn exit_translator(&self) -> impl FnMut(ProcessExit) -> Option<ProcessExit> + Send + 'static;
@@ -88,7 +88,7 @@ impl<C: UserContainers> HostBackend for ContainerHosts<C> {
         self.0.is_start_delayed()
     }
 
-    fn pace(&self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
+    fn pace(&self, order: PaceOrder) -> Result<Vec<PaceReport>, String> {
         self.0.pace(order)
     }
 

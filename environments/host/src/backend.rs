@@ -127,8 +127,12 @@ pub trait HostBackend: Send + Sync {
     }
     /// Sends an order to the pacers of all hosts, and returns their answers. The first order must precede all
     /// processes.
-    fn pace(&self, _order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
-        Err("this environment cannot make time run faster".into())
+    fn pace(&self, _order: PaceOrder) -> Result<Vec<PaceReport>, String> {
+        Err("this environment cannot skip time".into())
+    }
+    /// Returns `true` if the delays of a packet fault pass in the time of the run, so that time can jump meanwhile.
+    fn delays_in_run_time(&self) -> bool {
+        false
     }
     /// Starts the tap of a host, which lasts for the run. `sink` gets times on the raw clock of the control process,
     /// and must not block.
@@ -169,6 +173,8 @@ pub struct HostBackendConfig {
     /// Whether all processes use a mounted disk that can inject faults ([`crate::disk`]). If the value is `false`, disk
     /// faults work only for programs that simulate these faults themselves.
     pub use_fault_disks: bool,
+    /// Whether the hosts get a pacer.
+    pub skips_time: bool,
     /// Kind of fault that the backend deliberately does not inject. Self-tests use this setting to check that the
     /// harness notices a fault without effect.
     pub fault_bypass: Option<FaultBypass>,

@@ -72,6 +72,7 @@ pub struct Executor {
     impaired: BTreeMap<Name, ImpairedHost>,
     seed: u64,
     disks: Disks,
+    pacing: pacing::Pacing,
     bypass: Option<FaultBypass>,
 }
 
@@ -90,6 +91,7 @@ impl Executor {
             impaired: BTreeMap::new(),
             seed,
             disks: Disks::new(seed, write_back, bypass),
+            pacing: Default::default(),
             bypass,
         })
     }
@@ -255,7 +257,7 @@ impl Executor {
             }
             (Action::Disk { disk, .. }, _) => processes::verify_disk_fault(&self.process_table, host, *disk),
             (Action::Clock { .. }, Some(clocks)) => clocks.verify_skew(),
-            (Action::Clock { skew, .. }, None) if self.process_table.pacer(host).is_some() => {
+            (Action::Clock { skew, .. }, None) if self.process_table.pacer().is_some() => {
                 self.verify_paced_skew(host, *skew)
             }
             _ => Err(format!("no such fault was injected: {injection:?}")),
@@ -280,8 +282,10 @@ impl Executor {
         }
         let mut proofs = Vec::new();
         for host in hosts {
-            if let Some(pacer) = self.process_table.pacer(*host) {
-                let seen = pacer.set_skew(skew).and_then(|()| self.verify_paced_skew(*host, skew));
+            if let Some(pacer) = self.process_table.pacer() {
+                let seen = pacer
+                    .set_skew(*host, skew)
+                    .and_then(|()| self.verify_paced_skew(*host, skew));
                 proofs.push(Proof::new(host, seen.map_err(|why| format!("{host}: {why}"))?));
                 continue;
             }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// The rates of the monotonic and the raw clock are assumed to differ by at most one part in this many.
 const DRIFT_DIVISOR: i64 = 1000;
 
-/// Monotonic clock of the control process, which has the speed of the hosts. It starts at zero.
+/// Monotonic clock of the control process, which jumps with the hosts. It starts at zero.
 #[derive(Clone)]
 pub(crate) struct Clock {
     start: i64,
@@ -31,13 +31,10 @@ impl Clock {
         line_at(&self.lines(), i64::MAX)
     }
 
-    /// Returns the new line.
-    pub fn change_line(&self, change: impl FnOnce(TimeLine) -> TimeLine) -> TimeLine {
+    pub fn jump(&self, time: Nanos) {
         let mut lines = self.lines();
-        let now = real_now();
-        let line = change(line_at(&lines, i64::MAX));
-        lines.push((now, line));
-        line
+        let line = line_at(&lines, i64::MAX).ahead_by(time.0.cast_signed());
+        lines.push((real_now(), line));
     }
 
     pub fn now(&self) -> Nanos {
@@ -47,7 +44,7 @@ impl Clock {
     /// Returns what the clock showed at a real time, or zero before its start.
     fn time_at(&self, real: i64) -> Nanos {
         Nanos(
-            (line_at(&self.lines(), real).time_at(real) - self.start)
+            (real + line_at(&self.lines(), real).lead - self.start)
                 .max(0)
                 .cast_unsigned(),
         )
@@ -65,17 +62,16 @@ impl Clock {
         )
     }
 
-    /// Returns the moment at which the clock shows `time`, unless the speed changes.
+    /// Returns the moment at which the clock shows `time`, unless it jumps.
     pub fn instant_of(&self, time: Nanos) -> Instant {
         // The time is limited, because a time in the far future could cause an integer overflow.
         let time = time.min(self.now() + Nanos::secs(365 * 24 * 3600));
-        let wait = self.line().real_wait(real_now(), self.start + time.0.cast_signed());
-        Instant::now() + Duration::from_nanos(wait.cast_unsigned())
+        Instant::now() + Duration::from(time - self.now())
     }
 }
 
 fn line_at(lines: &[(i64, TimeLine)], real: i64) -> TimeLine {
-    let latest = lines.iter().rfind(|(since, _)| *since <= real);
+    let latest = lines[..lines.partition_point(|(since, _)| *since <= real)].last();
     latest.map(|(_, line)| *line).unwrap_or_default()
 }
 
@@ -84,10 +80,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_past_period_keeps_the_speed_that_it_had() {
+    fn a_past_period_keeps_the_time_that_it_had() {
         let clock = Clock::start();
-        let readings = [20, 1, 40, 3].map(|speed| {
-            clock.change_line(|line| line.with_speed(speed, real_now()));
+        let readings = [20, 1, 40, 3].map(|seconds| {
+            clock.jump(Nanos::secs(seconds));
             (monotonic_raw_now(), clock.now(), monotonic_raw_now())
         });
         for (before, shown, after) in readings {

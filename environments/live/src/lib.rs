@@ -13,26 +13,25 @@
 //!
 //! **Time.** The time of an event is the time at which the control process received the event. Times never decrease
 //! from one poll to the next. The runner reads the clock before it sends a request, and after it has received the
-//! answer. The recorded interval of an operation therefore contains the real interval. The clock has the speed of the
-//! hosts, which a governor can raise.
+//! answer. The recorded interval of an operation therefore contains the real interval. The clock jumps with that of the
+//! hosts (`timekeeper`).
 mod clock;
+mod conditions;
 pub mod conformance;
 mod endpoints;
-mod governor;
 pub mod local;
 mod log_patterns;
 mod machine;
 mod mailbox;
 pub mod preflight;
 mod samples;
-mod start;
 mod start_log;
 mod streams;
 mod taps;
+mod timekeeper;
 
 use anyhow::{Context, Result};
 use clock::Clock;
-use governor::{Dial, Governor, lock};
 use machine::{Machine, SharedWorldState, StdinWriters};
 use mailbox::{Item, Mailbox};
 use splitbrain_core::calendar::{Skip, Tick};
@@ -47,9 +46,11 @@ use start_log::StartLog;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use timekeeper::Timekeeper;
 
 pub use log_patterns::LogPattern;
 pub(crate) use streams::Lines;
@@ -83,8 +84,7 @@ pub struct LiveWorld {
     endpoints: BTreeMap<Name, BTreeSet<endpoints::Endpoint>>,
     start_log: Arc<Mutex<StartLog>>,
     /// `None` if the run has real speed.
-    pace: Option<(Pacing, Arc<Mutex<Dial>>)>,
-    governor: Option<Arc<Mutex<Governor>>>,
+    timekeeper: Option<Timekeeper>,
     ticks: Vec<Tick>,
 }
 
@@ -98,42 +98,28 @@ pub struct StartOptions {
     pub log_patterns: Vec<LogPattern>,
     /// Processes to run after an upgrade, in the same order as the original processes.
     pub upgraded: Vec<ProcessSpec>,
+    /// The hosts that only serve the tested programs. Their timers may be later after a jump.
+    pub servers: Vec<Name>,
 }
 
-/// Executes actions until the world ends. The governor changes the speed only between them.
-fn execute_actions(
-    mut machine: Machine,
-    governor: Option<&Mutex<Governor>>,
-    inbox: &Receiver<Order>,
-    secrets: &Secrets,
-) {
-    loop {
-        let order = match governor {
-            Some(governor) => {
-                lock(governor).adjust();
-                inbox.recv_timeout(governor::INTERVAL)
-            }
-            None => inbox.recv().map_err(RecvTimeoutError::from),
-        };
-        let (id, action, targets) = match order {
-            Ok(order) => order,
-            Err(RecvTimeoutError::Timeout) => continue,
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
-        let mut execute = |action: &Action| {
-            // Errors and proofs can contain the names of processes and files.
-            let mut result = machine
-                .execute_action(action, &targets)
-                .map_err(|why| secrets.mask(&why));
-            for proof in result.iter_mut().flatten() {
-                proof.observed = secrets.mask(&proof.observed);
-            }
-            machine.report_event(WorldEvent::ActionCompleted { id, result });
-        };
-        match governor {
-            Some(governor) => lock(governor).execute(&action, execute),
-            None => execute(&action),
+/// Longest real time for which a poll waits, so that the runner can tell a long wait from a stall.
+const MAX_POLL: Duration = Duration::from_millis(300);
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().expect("the mutex is not poisoned")
+}
+
+/// Executes actions until the world ends.
+fn execute_actions(mut machine: Machine, inbox: &Receiver<Order>, secrets: &Secrets) {
+    for (id, action, targets) in inbox {
+        // Errors and proofs can contain the names of processes and files.
+        let mut result = machine
+            .execute_action(&action, &targets)
+            .map_err(|why| secrets.mask(&why));
+        for proof in result.iter_mut().flatten() {
+            proof.observed = secrets.mask(&proof.observed);
         }
+        machine.report_event(WorldEvent::ActionCompleted { id, result });
     }
 }
 
@@ -143,18 +129,22 @@ impl LiveWorld {
         LiveWorld::start_at_speed(backend, processes, StartOptions::default(), None, &Taps::default())
     }
 
-    /// Like [`LiveWorld::start`], with options, for hosts whose time can run faster, and that can have taps.
+    /// Like [`LiveWorld::start`], with options, for hosts that can skip idle time, and that can have taps.
     pub fn start_at_speed(
         backend: Arc<dyn HostBackend>,
         processes: Vec<ProcessSpec>,
-        StartOptions { log_patterns, upgraded }: StartOptions,
+        StartOptions {
+            log_patterns,
+            upgraded,
+            servers,
+        }: StartOptions,
         pacing: Option<Pacing>,
         taps: &Taps,
     ) -> Result<LiveWorld> {
         let clock = Clock::start();
-        let governor = pacing.map(|pacing| Governor::start(backend.clone(), clock.clone(), pacing));
-        let governor = governor.transpose()?.map(|governor| Arc::new(Mutex::new(governor)));
         let mailbox = Arc::new(Mailbox::default());
+        let timekeeper =
+            pacing.map(|pacing| Timekeeper::start(backend.clone(), (clock.clone(), mailbox.clone()), pacing, servers));
         let start_log = Arc::<Mutex<StartLog>>::default();
         for process in &processes {
             let log = backend.logs().log_for_process(process.host, &process.name)?;
@@ -207,8 +197,7 @@ impl LiveWorld {
             delay_meter: SchedulingDelayMeter::start()?,
             endpoints,
             start_log,
-            pace: pacing.zip(governor.as_ref().map(|governor| lock(governor).dial())),
-            governor: governor.clone(),
+            timekeeper,
             ticks: Vec::new(),
         };
         let secrets = shared.backend.logs().secrets_to_mask().clone();
@@ -221,12 +210,12 @@ impl LiveWorld {
         let (orders, inbox) = channel();
         world.orders = Some(orders);
         world.worker = Some(spawn_named("actions", move || {
-            execute_actions(machine, governor.as_deref(), &inbox, &secrets)
+            execute_actions(machine, &inbox, &secrets)
         })?);
         Ok(world)
     }
 
-    /// Measures the scheduling delay less often if the system has long timers. A governor has a meter of its own.
+    /// Measures the scheduling delay less often if the system has long timers.
     pub fn follow_heartbeat(&mut self, heartbeat: Option<Nanos>) {
         self.delay_meter.set_period(Nanos(heartbeat.unwrap_or_default().0 / 15));
     }
@@ -273,6 +262,22 @@ impl LiveWorld {
         WorldEvent::InvalidLine { host, what }
     }
 
+    /// Waits for an event, and skips the idle time meanwhile. The wait has `began` at this real time.
+    fn next_item(&mut self, until: Nanos, began: Instant) -> Option<Item> {
+        let Some(keeper) = &mut self.timekeeper else {
+            return self.mailbox.take_oldest_event(self.clock.instant_of(until));
+        };
+        let mut pause = Duration::ZERO;
+        loop {
+            let end = self.clock.instant_of(until).min(began + MAX_POLL);
+            let item = self.mailbox.take_oldest_event(end.min(Instant::now() + pause));
+            if item.is_some() || Instant::now() >= end {
+                return item;
+            }
+            pause = keeper.advance(until).min(MAX_POLL);
+        }
+    }
+
     /// Whether a host sent this event before its latest restart.
     fn is_stale(&mut self, item: &Item) -> bool {
         if let WorldEvent::Started { host, incarnation } = item.event {
@@ -296,6 +301,7 @@ impl World for LiveWorld {
             self.asked.insert(id, host);
             self.event_budget += EVENTS_PER_REQUEST * self.incarnations.len() as u64;
             writer.queue_line(line);
+            self.timekeeper.iter_mut().for_each(Timekeeper::note_request);
         }
     }
 
@@ -304,6 +310,9 @@ impl World for LiveWorld {
     }
 
     fn start_action_against(&mut self, id: u64, action: &Action, targets: &[Name]) {
+        if let Some(keeper) = &mut self.timekeeper {
+            keeper.begin_action(action);
+        }
         let sent = self
             .orders
             .as_ref()
@@ -336,22 +345,25 @@ impl World for LiveWorld {
     }
 
     fn take_scheduling_delay(&mut self) -> Option<Nanos> {
-        let at_speed = self
-            .pace
-            .as_ref()
-            .map(|(_, dial)| std::mem::take(&mut lock(dial).delay));
-        Some(self.delay_meter.take_longest_delay()).max(at_speed)
+        Some(self.delay_meter.take_longest_delay())
     }
 
     fn pacing(&self) -> Option<Pacing> {
-        self.pace.as_ref().map(|(pacing, _)| *pacing)
+        self.timekeeper.as_ref().map(|keeper| keeper.pacing)
     }
 
-    fn limit_speed(&mut self, most: u32) -> Vec<(Name, SpeedReport)> {
-        let Some((_, dial)) = &self.pace else { return Vec::new() };
-        let mut dial = lock(dial);
-        dial.most = most;
-        std::mem::take(&mut dial.reports)
+    fn allow_jumps(&mut self, is_allowed: bool) {
+        if let Some(keeper) = &mut self.timekeeper {
+            keeper.is_allowed = is_allowed;
+        }
+    }
+
+    fn skipped(&self) -> Nanos {
+        self.timekeeper.as_ref().map_or(Nanos::ZERO, |keeper| keeper.skipped)
+    }
+
+    fn speed_report(&self) -> Option<SpeedReport> {
+        self.timekeeper.as_ref().map(Timekeeper::report)
     }
 
     fn ticks(&self) -> &[Tick] {
@@ -359,19 +371,16 @@ impl World for LiveWorld {
     }
 
     fn skip(&mut self, skip: Skip) -> Result<bool, String> {
-        // The governor is locked during each action.
-        let Some(mut governor) = self.governor.as_ref().and_then(|governor| governor.try_lock().ok()) else {
-            return Ok(false);
-        };
-        governor
-            .skip(skip)
-            .map_err(|why| self.shared.backend.logs().secrets_to_mask().mask(&why))
+        self.timekeeper.as_mut().map_or(Ok(false), |keeper| keeper.skip(skip))
     }
 
     fn poll(&mut self, until: Nanos) -> Option<(Nanos, WorldEvent)> {
-        let until = self.clock.instant_of(until);
+        let began = Instant::now();
         loop {
-            let item = self.mailbox.take_oldest_event(until)?;
+            let item = self.next_item(until, began)?;
+            if let (WorldEvent::ActionCompleted { .. }, Some(keeper)) = (&item.event, &mut self.timekeeper) {
+                keeper.end_action();
+            }
             if !self.is_stale(&item) {
                 return Some((
                     self.stamp(item.received_at),

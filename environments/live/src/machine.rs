@@ -460,7 +460,9 @@ pub(super) fn report_exits(shared: &Arc<SharedWorldState>, endings: &Receiver<Pr
             same.then(|| running.remove(&key)).flatten()
         };
         let owner = shared.clone();
-        let thread = spawn_named(&format!("exit {}", exit.host), move || {
+        let name = format!("exit {}", exit.host);
+        let mailbox = shared.mailbox.clone();
+        let report = move || {
             let crash = !exit.is_host_lost && owner.tested_processes.contains(&(exit.host, exit.process.clone()));
             let mut log_from = 0;
             if let Some(known) = known {
@@ -486,8 +488,8 @@ pub(super) fn report_exits(shared: &Arc<SharedWorldState>, endings: &Receiver<Pr
                     crash,
                 },
             );
-        });
-        if let Ok(thread) = thread {
+        };
+        if let Ok(thread) = spawn_named(&name, move || mailbox.announce(report)) {
             let mut reporting = shared.reporting.lock().expect("the mutex is not poisoned");
             reporting.retain(|thread| !thread.is_finished());
             reporting.push(thread);

@@ -27,6 +27,8 @@ struct State {
     items: VecDeque<(Option<Name>, Item)>,
     offered: BTreeMap<Name, usize>,
     closed: bool,
+    /// Number of events that have occurred, but are still being described.
+    announced: usize,
 }
 
 #[derive(Default)]
@@ -87,6 +89,19 @@ impl Mailbox {
                 .expect("the mutex is not poisoned")
                 .0;
         }
+    }
+
+    /// Returns `true` if no event waits, and none is announced.
+    pub fn is_empty(&self) -> bool {
+        let state = self.lock();
+        state.items.is_empty() && state.announced == 0
+    }
+
+    /// Keeps time from jumping while `post` prepares an event in real time.
+    pub fn announce(&self, post: impl FnOnce()) {
+        self.lock().announced += 1;
+        post();
+        self.lock().announced -= 1;
     }
 
     /// Closes the mailbox and wakes all waiting threads.

@@ -10,7 +10,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 /// How long `ProgressStyle::Lines` may stay silent before it prints the current state.
-const LINE_INTERVAL: Nanos = Nanos::secs(10);
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ProgressStyle {
@@ -39,7 +39,7 @@ pub struct RunProgress {
     start: Instant,
     style: ProgressStyle,
     /// Time at which the last line was printed in the style `Lines`.
-    printed_at: Nanos,
+    printed_at: Instant,
     phase: RunPhase,
     limit: Nanos,
     beliefs: Beliefs,
@@ -60,7 +60,7 @@ impl RunProgress {
             drawn: None,
             start: Instant::now(),
             style,
-            printed_at: Nanos::ZERO,
+            printed_at: Instant::now(),
             phase: RunPhase::Setup,
             limit: plan.time_limit,
             jobs: (!plan.shape().has_leaders()).then_some(0),
@@ -116,17 +116,18 @@ impl RunProgress {
             }
             (Body::Heal(step), Kind::Ok) if step.ends_fault() => format!("fault {} is healed", step.fault),
             _ if has_new_leaders => self.leaders(),
-            _ if event.time >= self.printed_at + LINE_INTERVAL => {
+            _ if self.printed_at.elapsed() >= LINE_INTERVAL => {
                 format!(
-                    "{}, {}, {} operations",
+                    "{}, {}, {} operations{}",
                     self.phase_name(),
                     self.leaders(),
-                    self.operations
+                    self.operations,
+                    self.real_time(event.time)
                 )
             }
             _ => return,
         };
-        self.printed_at = event.time;
+        self.printed_at = Instant::now();
         let line = format!("{:8.3} s  {}\n", event.time.as_secs_f64(), show_hidden_chars(&text));
         let _ = std::io::stderr().write_all(line.as_bytes());
     }
@@ -181,14 +182,23 @@ impl RunProgress {
         }
     }
 
+    /// Names the real time if the hosts are ahead of it.
+    fn real_time(&self, now: Nanos) -> String {
+        match self.start.elapsed() {
+            real if Nanos::from(real) < now => format!(" ({}s real)", real.as_secs()),
+            _ => String::new(),
+        }
+    }
+
     fn line(&self, now: Nanos) -> String {
         let phase = self.phase_name();
         let leaders = self.leaders();
         let faults: Vec<_> = self.open_faults.values().map(String::as_str).collect();
         let line = format!(
-            "{phase} {time:.1}/{time_limit:.0}s  {leaders}  elections {elections}  faults {faults}  {rate:.0} \
-             ops/s  {active_faults}",
+            "{phase} {time:.1}/{time_limit:.0}s{real}  {leaders}  elections {elections}  faults {faults}  \
+             {rate:.0} ops/s  {active_faults}",
             time = now.as_secs_f64(),
+            real = self.real_time(now),
             time_limit = self.limit.as_secs_f64(),
             elections = self.beliefs.reigns().len(),
             faults = self.faults,

@@ -129,10 +129,6 @@ pub trait Generator {
     fn is_served_without_leader(&self, _since: Nanos) -> bool {
         false
     }
-    /// Returns `true` if a fault would wait for the start of a job at `time`. The runner asks only the nemesis.
-    fn awaits_job_at(&self, _time: Nanos) -> bool {
-        false
-    }
     /// Returns the time before which no fault begins or ends without a further event. The runner asks only the nemesis.
     fn rests_until(&self) -> Nanos {
         Nanos::ZERO
@@ -149,10 +145,6 @@ pub trait Generator {
     fn hold_faults(&mut self, _hosts: Vec<Name>) {}
     /// Heals the open faults before their time. The runner tells only the nemesis.
     fn end_faults(&mut self, _now: Nanos) {}
-    /// Returns `true` if the workload waits for a command of the user, which speed does not make faster.
-    fn awaits_command(&self) -> bool {
-        false
-    }
     /// Returns the time that the workload needs in the final phase beyond its usual limit.
     fn extra_final_time(&self) -> Nanos {
         Nanos::ZERO

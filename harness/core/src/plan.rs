@@ -77,11 +77,10 @@ impl Plan {
         serde_json::from_value(json)
     }
 
-    /// Returns the plan with the key `speed`, and with `speed-after` if it is given.
-    pub fn at_speed(&self, speed: Speed, speed_after: Option<Nanos>) -> Plan {
+    /// Returns the plan with the key `speed`.
+    pub fn at_speed(&self, speed: Speed) -> Plan {
         Plan {
             speed: Some(speed),
-            speed_after: speed_after.or(self.speed_after),
             ..self.clone()
         }
     }

@@ -231,14 +231,9 @@ impl LeaderShape {
         self.has_job_lines() && !self.has_schedule() && !self.is_once()
     }
 
-    /// Returns `true` if nothing is judged between two ticks, so that the run skips its waits and needs no speed.
+    /// Returns `true` if nothing is judged between two ticks, so that the run skips its waits in long steps.
     pub fn skips_waits(self) -> bool {
         self.has_schedule() && !self.has_leaders()
-    }
-
-    /// Returns `false` if a higher speed would save nothing, because the waits are skipped or the programs only start.
-    pub fn gains_by_speed(self) -> bool {
-        !self.skips_waits() && !self.is_once()
     }
 
     /// Returns `true` if the leaders make no claims, and are known only by their writes.

@@ -1,33 +1,27 @@
-//! The speed of a run: the factor by which the time of its hosts runs faster.
+//! The speed of a run: how much of its idle time it may skip.
 use crate::Nanos;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
 
 const MAX_SPEED: u32 = 100;
-/// Highest speed that `auto` selects. A program's timeout of 1 s for a request is then 20 ms of real time.
-const MAX_AUTO: u32 = 50;
-/// A lower speed saves less than a third, because starts and confirmations keep the real speed.
-const MIN_AUTO: u32 = 4;
-/// Real time that `auto` leaves to the failure timeout.
-const REAL_TIMEOUT: Nanos = Nanos::millis(1500);
+/// Part of the failure timeout by which a timer may be late.
+const SLACK_PART: u64 = 50;
 
 /// The key `speed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Speed {
-    /// The speed follows from the failure timeout and from the load of the machine.
+    /// All idle time is skipped.
     Auto,
-    /// This factor applies whenever no program starts.
+    /// The time of the hosts passes at most this many times as fast as the real one, on average.
     Fixed(u32),
 }
 
-/// How a run uses its speed.
+/// How a run skips time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pacing {
-    /// Highest speed, which is 1 if the run only moves its clocks.
-    pub top: u32,
-    /// Whether the run lowers its speed if the machine or the system does not keep up.
-    pub is_auto: bool,
+    /// It is [`Speed::REAL`] if the run only moves its clocks for a schedule.
+    pub speed: Speed,
     /// Failure timeout of the system.
     pub timeout: Nanos,
     /// Unix time at which the clocks begin, if the plan has a schedule.
@@ -35,48 +29,37 @@ pub struct Pacing {
 }
 
 /// Content of the event `speed`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpeedReport {
-    /// Speed of all hosts from this event on.
+    /// Rate of all clocks from this event on. Only runs of older releases have another one than 1.
     pub factor: u32,
-    /// What a probe has seen on the host.
+    /// What a probe of an older release has seen on the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proof: Option<String>,
     /// Why the rest of the run has real speed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
+    /// The idle time that the run has skipped so far.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<Nanos>,
+    /// Time by which a jump may make a timer late.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slack: Option<Nanos>,
+    /// What has kept time from jumping for most of the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub busy: Option<String>,
 }
 
 impl Pacing {
-    /// Returns the pacing of a run at real speed.
-    pub fn real(timeout: Nanos) -> Pacing {
-        Pacing {
-            top: 1,
-            is_auto: false,
-            timeout,
-            start: None,
-        }
+    /// Returns the time by which a jump may make a timer late.
+    pub fn slack(&self) -> Nanos {
+        Nanos(self.timeout.0 / SLACK_PART)
     }
 }
 
 impl Speed {
     /// The speed of a run without the key.
     pub const REAL: Speed = Speed::Fixed(1);
-
-    /// Returns `None` if a system with this failure timeout keeps the real speed.
-    pub fn pacing(self, timeout: Nanos) -> Option<Pacing> {
-        let (top, least) = match self {
-            Speed::Auto => ((timeout.0 / REAL_TIMEOUT.0).min(MAX_AUTO.into()) as u32, MIN_AUTO),
-            Speed::Fixed(factor) => (factor, 2),
-        };
-        let is_auto = self == Speed::Auto;
-        (top >= least).then_some(Pacing {
-            top,
-            is_auto,
-            timeout,
-            start: None,
-        })
-    }
 }
 
 impl FromStr for Speed {
@@ -133,23 +116,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_speed_is_a_factor_or_follows_from_the_timeout() {
-        let top = |text: &str, seconds| {
+    fn the_speed_is_a_factor_or_auto() {
+        let read = |text: &str| {
             let speed = serde_json::from_str::<Speed>(text).ok()?;
             assert_eq!(
                 serde_json::from_value::<Speed>(serde_json::json!(speed)).unwrap(),
                 speed
             );
-            Some(speed.pacing(Nanos::secs(seconds)).map_or(1, |pacing| pacing.top))
+            Some(speed)
         };
         assert_eq!(
-            [3, 6, 30, 600].map(|seconds| top("\"auto\"", seconds)),
-            [1, 4, 20, 50].map(Some)
+            ["\"auto\"", "1", "\"50x\""].map(read),
+            [Speed::Auto, Speed::REAL, Speed::Fixed(50)].map(Some)
         );
-        assert_eq!([top("1", 30), top("2", 1), top("\"50x\"", 1)], [1, 2, 50].map(Some));
-        assert_eq!(
-            ["0", "101", "1.5", "\"fast\"", "true"].map(|text| top(text, 30)),
-            [None; 5]
-        );
+        assert_eq!(["0", "101", "1.5", "\"fast\"", "true"].map(read), [None; 5]);
     }
 }

@@ -122,13 +122,19 @@ pub trait World {
     fn unreachable_endpoints(&mut self) -> Vec<String> {
         Vec::new()
     }
-    /// Returns how this world makes time run faster, if it does.
+    /// Returns how this world skips idle time, if it does.
     fn pacing(&self) -> Option<crate::speed::Pacing> {
         None
     }
-    /// Limits the speed, which is 1 at first. Returns the changes of the speed since the last call.
-    fn limit_speed(&mut self, _most: u32) -> Vec<(Name, crate::speed::SpeedReport)> {
-        Vec::new()
+    /// Says whether [`World::poll`] may skip idle time, which it does not at first.
+    fn allow_jumps(&mut self, _is_allowed: bool) {}
+    /// Returns the idle time that [`World::poll`] has skipped so far.
+    fn skipped(&self) -> Nanos {
+        Nanos::ZERO
+    }
+    /// Describes the skipped time so far, if the world has a pacing.
+    fn speed_report(&self) -> Option<crate::speed::SpeedReport> {
+        None
     }
     /// Returns the ticks of the schedule, if the plan has one.
     fn ticks(&self) -> &[crate::calendar::Tick] {

@@ -3,7 +3,7 @@
 #
 # A compose file needs a runner with the shell executor, docker and Rust.
 #
-# The local environment needs Linux 5.12 and user namespaces. Its clock faults, schedules and faster time also need a
+# The local environment needs Linux 5.12 and user namespaces. Its clock faults, schedules and skipped time also need a
 # /proc that is not masked. The shell executor has both. A runner with the docker executor needs this setting in the
 # table [runners.docker] of its config.toml:
 #

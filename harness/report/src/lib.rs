@@ -60,7 +60,8 @@ pub use markdown::{format_matrix_as_markdown, format_run_as_markdown};
 pub use page::render_html_report;
 pub use terminal::{TerminalOptions, format_run_briefly};
 pub use verdict_text::{
-    anomaly_count, run_summary, severity_name, unchecked_work, validity_css_class, validity_name, validity_symbol,
+    anomaly_count, run_summary, severity_name, speed_note, unchecked_work, validity_css_class, validity_name,
+    validity_symbol,
 };
 
 use splitbrain_core::{Event, Header, Verdict};

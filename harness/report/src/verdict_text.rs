@@ -1,6 +1,8 @@
 //! Converts verdicts to names and symbols, and summarizes the result of a run in one sentence.
 use crate::findings::group_anomalies;
 use crate::text::{plural, show_hidden_chars};
+use splitbrain_analysis::speed::SpeedLog;
+use splitbrain_core::Nanos;
 use splitbrain_core::verdict::{OverlapActivity, worst_validity};
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Anomaly, Epoch, Guarantee, Header, Plan, Severity, Validity, Verdict, deploy};
@@ -118,6 +120,17 @@ pub fn run_summary(header: &Header, verdicts: &[Verdict]) -> String {
     let unchecked = unchecked_work(&header.plan).filter(|_| worst_validity(verdicts) != Validity::Unknown);
     summary.extend(unchecked.map(|sentence| format!(" {sentence}")));
     summary
+}
+
+/// Says how much time a run has skipped, or why it could not. Returns `None` for a run at real speed.
+pub fn speed_note(speed: &SpeedLog) -> Option<String> {
+    let [seen, real] = [speed.time, speed.real].map(Nanos::as_secs_f64);
+    let times = format!("the programs saw {seen:.1} s in {real:.1} s of real time");
+    match (&speed.obstacle, &speed.busy) {
+        (Some(why), _) => Some(format!("the run has real speed, because {}", show_hidden_chars(why))),
+        (None, Some(why)) => Some(format!("{times}: {} kept time from jumping", show_hidden_chars(why))),
+        (None, None) => speed.is_fast().then_some(times),
+    }
 }
 
 /// Returns a sentence for a plan that cannot see a replica which works after its step-down.

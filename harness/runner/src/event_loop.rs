@@ -128,7 +128,7 @@ pub type Watcher<'a> = &'a dyn Fn(&Event);
 
 /// Executes a run of `plan` from the setup phase to the end phase. Returns how the run ended.
 pub fn execute_run<'a>(
-    mut setup: EventLoopInputs<'a>,
+    setup: EventLoopInputs<'a>,
     plan: &Plan,
     phase_extender: Option<Box<dyn PhaseExtender>>,
     watcher: Option<Watcher<'a>>,
@@ -137,15 +137,6 @@ pub fn execute_run<'a>(
     let pace = setup.world.pacing().map(|pacing| pace::Pace::new(pacing, plan));
     // Such a host has not crashed if it exits in the setup phase, and is restarted.
     let restarting = &plan.compose.restarting;
-    if let Some(patience) = pace.as_ref().map(pace::Pace::patience) {
-        let Limits {
-            operation_timeout,
-            heal_timeout,
-            ..
-        } = &mut setup.limits;
-        *operation_timeout = *operation_timeout * patience.div_ceil(2);
-        *heal_timeout = *heal_timeout * patience;
-    }
     let bystanders = standbys::Bystanders::of(plan, setup.hosts);
     let requests = requests::Requests::of(plan, setup.hosts);
     let heartbeat = plan.heartbeat().unwrap_or_default();
@@ -230,7 +221,7 @@ struct Loop<'a> {
     deferred_addition: Option<splitbrain_core::Op>,
     /// Index of the next event in the history.
     index: u64,
-    /// Time of the last event, or a later one before which no event can follow.
+    /// Time of the last event.
     last: Nanos,
     failure: Option<String>,
     interrupted: bool,
@@ -267,9 +258,7 @@ impl Loop<'_> {
         if self.input.accepts_fence_requests {
             self.advance_fence_requests(now);
         }
-        if self.pace.is_some() {
-            // The time of the last event keeps the order of the events that still wait.
-            self.advance_pace(now, Some(self.last));
+        if self.calendar.is_some() {
             self.advance_calendar(now);
         }
         if let Some(phase_extender) = &mut self.phase_extender {
@@ -301,12 +290,13 @@ impl Loop<'_> {
                 self.phase_end()
             })
             .min(now + self.max_wait());
-        if let Some((time, event)) = self.input.world.poll(until) {
+        self.prepare_wait(now, until);
+        let polled = self.input.world.poll(until);
+        self.end_wait();
+        if let Some((time, event)) = polled {
             self.detect_stall();
             self.world_event(time, event);
-        } else if self.pace.is_some() {
-            // No older event waits. In a fault-free run, a change of the speed would otherwise get a time long ago.
-            self.last = self.last.max(now);
+        } else if self.calendar.is_some() {
             self.skip_time();
         }
         self.phase() != RunPhase::End
@@ -317,7 +307,7 @@ impl Loop<'_> {
     fn detect_stall(&mut self) -> Nanos {
         let now = self.input.world.now();
         let duration = now - std::mem::replace(&mut self.last_tick, now);
-        if duration >= MIN_STALL && duration >= self.min_stall() {
+        if duration >= MIN_STALL {
             self.record_stall(now, duration);
         }
         now
@@ -327,7 +317,7 @@ impl Loop<'_> {
     fn record_stall(&mut self, now: Nanos, duration: Nanos) {
         self.record(now, Process::Control, Kind::Info, Body::Stalled { duration }, None);
         self.phase_extension += duration;
-        let limit = self.input.limits.dead_man * self.pace.as_ref().map_or(1, pace::Pace::speed);
+        let limit = self.input.limits.dead_man;
         if duration > limit {
             self.fail(format!(
                 "the control process was stopped for {duration}, longer than the dead-man time of {limit}: \
@@ -583,9 +573,6 @@ impl Loop<'_> {
         if let Some(calendar) = &mut self.calendar {
             calendar.apply_event(event);
         }
-        if let Some(pace) = &mut self.pace {
-            pace.apply_event(event);
-        }
         if let Some(phase_extender) = &mut self.phase_extender {
             phase_extender.notify(event);
         }
@@ -611,6 +598,7 @@ impl Loop<'_> {
                 None,
             );
         }
+        self.record_speed(phase, now);
         if phase == RunPhase::End && self.input.limits.checks_standbys && self.failure.is_none() && !self.interrupted {
             self.check_standbys(now);
         }

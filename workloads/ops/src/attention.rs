@@ -14,6 +14,8 @@
 //! | status pages show no stable leader | all hosts | short |
 //! | an election is overdue | all hosts | a sixth of the heartbeat |
 //! | otherwise | all hosts | the heartbeat |
+//!
+//! In a run that skips idle time, the short gap grows with the time since the last change.
 use crate::poll_schedule::OBSERVATION_GAP;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::shape::MAX_KEYS;
@@ -25,11 +27,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// With a higher factor, the checker `step-down` would take the gap between two answers for a stall.
 const MAX_FACTOR: u32 = 3;
+/// The short gap is at most this part of the time since the last change.
+const GROWTH: u64 = 8;
 /// Number of work lines that get a request of their own, so that a short run has enough lines in a certain order.
 const FIRST_LINES: u32 = 16;
 
 pub(crate) struct Attention {
     short: Nanos,
+    /// The time to which the short gap grows.
+    longest_gap: Nanos,
     heartbeat: Nanos,
     timeout: Nanos,
     /// Whether the observers take fewer samples unless they are asked often.
@@ -66,6 +72,7 @@ impl Attention {
         Some(Attention {
             heartbeat: plan.heartbeat().filter(|_| !plan.deploy.has_clients())?,
             short: OBSERVATION_GAP * u64::from(plan.polling_factor().min(MAX_FACTOR)),
+            longest_gap: plan.longest_gap(),
             timeout: plan.deploy.failure_timeout?,
             drives_sampling: plan.quiet_sampling().is_some(),
             hosts: hosts.map(|host| (host.name, Host::default())).collect(),
@@ -101,7 +108,8 @@ impl Attention {
             || self.active_holders("").next().is_none() || host.asked < self.last_election + self.heartbeat;
         let is_in_doubt = host.is_outdated || host.has_rival || host.outcome != Some(Kind::Ok);
         if is_in_doubt || host.asked < host.suspected_until || (self.drives_sampling && is_unstable()) {
-            return host.asked + self.short;
+            let grown = Nanos((host.asked - self.last_change).0 / GROWTH).min(self.longest_gap);
+            return host.asked + self.short.max(grown);
         }
         // All hosts share one beat, which wakes the control process and the disk only once.
         let beat = |period: Nanos| Nanos((host.asked.0 + 1).next_multiple_of(period.0));

@@ -98,7 +98,7 @@ impl Workload {
             scans: scans::Scans::new(plan, hosts, operations),
             clients: clients::Clients::new(plan),
             next_search: (Nanos::ZERO, 0),
-            polling_factor: plan.polling_factor().into(),
+            polling_factor: plan.request_factor().into(),
             attention: attention::Attention::new(plan, hosts).map(Box::new),
             schedule,
             digests: operations.contains(&Op::Digest.name()).then(Default::default),
@@ -285,10 +285,6 @@ impl Generator for Workload {
         self.clients.as_ref().map_or(Nanos::ZERO, |clients| clients.recovery)
             + self.scans.as_ref().map_or(Nanos::ZERO, |scans| scans.extra_time)
             + self.work_pause
-    }
-
-    fn awaits_command(&self) -> bool {
-        self.scans.as_ref().is_some_and(|scans| scans.awaits_command)
     }
 
     fn notify(&mut self, event: &Event) {

@@ -41,7 +41,7 @@ pub(crate) struct Scans {
     /// Whether a command has failed after the usual time of the final phase.
     has_failed: bool,
     /// Whether the final phase waits for a command.
-    pub awaits_command: bool,
+    awaits_command: bool,
 }
 
 impl Scans {
@@ -53,10 +53,9 @@ impl Scans {
         let promise = plan.deploy.promises.get(&Guarantee::ExactlyOnce);
         let has_excuses =
             plan.shape().has_job_rows() && promise.is_some_and(|promise| matches!(promise.0, Holds::Unless(_)));
-        let is_confirmation = plan.shape().has_job_rows() && plan.speed_after.is_some();
         let quarter = Nanos(plan.deploy.failure_timeout.unwrap_or_default().0 / 4);
         (has_rows || effects.is_some()).then(|| Scans {
-            interval: ((has_excuses || is_confirmation) && !has_rows).then_some(MIN_INTERVAL.max(quarter)),
+            interval: (has_excuses && !has_rows).then_some(MIN_INTERVAL.max(quarter)),
             has_commands: effects.is_some() || plan.deploy.workload.is_some(),
             databases: databases.map(|host| host.name).collect(),
             effects,

@@ -23,6 +23,7 @@ mod background;
 mod clients;
 pub mod consul;
 pub mod custom;
+pub mod data_template;
 mod declared;
 pub mod defined;
 pub mod definitions;

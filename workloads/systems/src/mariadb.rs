@@ -1,6 +1,7 @@
 //! One MariaDB server as the service `mariadb`, for elections with `GET_LOCK` or lock tables.
 //!
 //! The server has the database `app`, and accepts the user `root` without a password from every host of the run.
+use crate::data_template;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::installed_program_spec;
 use splitbrain_frame::service::CoordinationService;
@@ -34,12 +35,16 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
 /// Creates the data folder at the first start. The server answers no client before it has run `start.sql`. The
 /// performance schema lists the named locks for the witness. With `--user`, the installer would change the owner of
 /// installed files. Since version 11.4, the server offers TLS by default, which would hide the requests from the tap.
-const SCRIPT: &str = r#"own="--skip-name-resolve --innodb-log-file-size=16M --innodb-use-native-aio=0"
-[ -d mariadb ] || {
-    rm -rf mariadb.new &&
-    PATH="${0%/*}:${0%/*}/../bin:${0%/*}/../scripts:$PATH" mariadb-install-db --no-defaults --force \
-        --datadir="$PWD/mariadb.new" --skip-test-db --auth-root-authentication-method=normal $own >/dev/null &&
-    find mariadb.new -exec sync {} + && mv mariadb.new mariadb && sync .
+fn script() -> String {
+    let own = "--skip-name-resolve --innodb-log-file-size=16M --innodb-use-native-aio=0";
+    let install = r#"PATH="${0%/*}:${0%/*}/../bin:${0%/*}/../scripts:$PATH" mariadb-install-db --no-defaults --force \
+            --datadir="$PWD/mariadb.new" --skip-test-db --auth-root-authentication-method=normal $own >/dev/null &&
+            find mariadb.new -exec sync {} +"#;
+    let create = data_template::creating("mariadb.new", install);
+    format!("own='{own}'\n[ -d mariadb ] || {{\n    {create} &&\n{START}")
+}
+
+const START: &str = r#"    mv mariadb.new mariadb && sync .
 } || exit
 echo "CREATE DATABASE IF NOT EXISTS app;
 CREATE USER IF NOT EXISTS root@'%';
@@ -61,7 +66,7 @@ fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> 
     let argv = [
         "/bin/sh",
         "-c",
-        SCRIPT,
+        &script(),
         &program,
         &site.host_locations[&host].ip.to_string(),
     ];

@@ -1,6 +1,7 @@
 //! One PostgreSQL server as the service `postgres`, for elections with advisory locks or lock tables.
 //!
 //! The server has its default settings, and accepts the user `postgres` without a password from every host of the run.
+use crate::data_template;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::{ClusterLayout, Environment, FaultKind, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::installed_program_spec;
@@ -34,10 +35,17 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
 
 /// Creates the data folder at the first start. All processes of a host end together, so an old `postmaster.pid` is
 /// always stale, even if another process now has its pid.
-const SCRIPT: &str = r#"[ -d postgresql ] || {
-    rm -rf postgresql.new &&
-    "${0%/*}/initdb" --username postgres --auth trust --encoding UTF8 --locale C --wal-segsize 1 $1 postgresql.new &&
-    echo 'host all all all trust' >>postgresql.new/pg_hba.conf && sync postgresql.new/pg_hba.conf &&
+fn script() -> String {
+    let install = r#""${0%/*}/initdb" --username postgres --auth trust --encoding UTF8 --locale C --wal-segsize 1 \
+            $1 postgresql.new"#;
+    format!(
+        "[ -d postgresql ] || {{\n    {} &&\n{START}",
+        data_template::creating("postgresql.new", install)
+    )
+}
+
+const START: &str = r#"    echo 'host all all all trust' >>postgresql.new/pg_hba.conf &&
+    sync postgresql.new/pg_hba.conf &&
     mv postgresql.new postgresql && sync .
 } || exit
 rm -f postgresql/postmaster.pid
@@ -59,7 +67,7 @@ fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> 
     };
     let program = options::resolve_program_path(plan, &SERVER);
     let ip = site.host_locations[&host].ip;
-    let argv = ["/bin/sh", "-c", SCRIPT, &program, sync, &ip.to_string()];
+    let argv = ["/bin/sh", "-c", &script(), &program, sync, &ip.to_string()];
     installed_program_spec(host, "postgres", argv.map(str::to_string).to_vec())
 }
 

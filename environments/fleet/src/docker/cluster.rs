@@ -34,6 +34,8 @@ pub(super) struct Cluster {
     pub isolation: environment::Isolation,
     /// Whether isolated processes run as the user `nobody`.
     pub is_unprivileged: bool,
+    /// Whether the agents get a pacer.
+    pub skips_time: bool,
     /// Hosts whose agent captures packets.
     pub tapped: Vec<Name>,
     /// Further names of hosts.
@@ -80,6 +82,7 @@ impl Cluster {
             mounts,
             isolation: config.settings.isolation,
             is_unprivileged: config.settings.unprivileged,
+            skips_time: config.skips_time,
             tapped: tapped.to_vec(),
             aliases: aliases.to_vec(),
             archive: PerProgramCache::default(),

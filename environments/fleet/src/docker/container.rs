@@ -128,6 +128,10 @@ impl Container {
                 cgroup_permissions: Some("rw".into()),
             }]);
         }
+        if self.cluster.skips_time {
+            // Without it, the engine forbids the call with which the pacer reads the timeouts of sockets.
+            config.cap_add.get_or_insert_default().push("SYS_PTRACE".into());
+        }
         if self.cluster.isolation == Isolation::On {
             config.cap_drop = Some(vec!["ALL".into()]);
             if self.cluster.is_unprivileged {

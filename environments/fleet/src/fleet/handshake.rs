@@ -299,6 +299,7 @@ mod tests {
             logs: Default::default(),
             settings: Default::default(),
             use_fault_disks: false,
+            skips_time: false,
             fault_bypass: None,
         };
         let logs = Logs::create(dir.path(), Default::default()).unwrap();

@@ -488,7 +488,7 @@ impl HostBackend for Fleet {
             .any(|host| host.is_cut_off.load(Ordering::SeqCst))
     }
 
-    fn pace(&self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
+    fn pace(&self, order: PaceOrder) -> Result<Vec<PaceReport>, String> {
         self.pace_all(order)
     }
 

@@ -1,12 +1,11 @@
 //! Sends orders to the pacers of the agents.
 use super::agent_connection::{AgentConnection, State};
 use super::{COMMAND_TIMEOUT, Fleet};
-use splitbrain_core::Name;
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
 use splitbrain_host::proto::PACE_STREAM;
 
 impl Fleet {
-    pub(super) fn pace_all(&self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
+    pub(super) fn pace_all(&self, order: PaceOrder) -> Result<Vec<PaceReport>, String> {
         let hosts = self.all_hosts();
         let order = serde_json::json!(order).to_string();
         // The line of a run refers to the monotonic clock of the control process.
@@ -26,10 +25,7 @@ impl Fleet {
             .iter()
             .map(|host| {
                 let name = host.connection.host;
-                Ok((
-                    name,
-                    await_answer(&host.connection).map_err(|why| format!("{name}: {why}"))?,
-                ))
+                await_answer(&host.connection).map_err(|why| format!("{name}: {why}"))
             })
             .collect();
         answers.into_iter().collect()

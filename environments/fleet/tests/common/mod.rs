@@ -73,6 +73,7 @@ pub fn config(run: &str, dir: &Path, program: &Path, hosts: usize) -> HostBacken
         logs: Default::default(),
         settings: Default::default(),
         use_fault_disks: false,
+        skips_time: false,
         fault_bypass: None,
     }
 }

@@ -176,7 +176,7 @@ impl Worker {
                     continue;
                 }
                 Request::Pace(order) => {
-                    let answer = serde_json::to_vec(&self.executor.pace(self.host, order))?;
+                    let answer = serde_json::to_vec(&self.executor.pace(&[self.host], order))?;
                     self.out.data(PACE_STREAM, &answer);
                     continue;
                 }

@@ -68,7 +68,7 @@ pub fn main(args: &[String]) -> i32 {
         ["serve", units] => serde_json::from_str(units).map_or(2, |units| watchdog::serve(Some(units))),
         [ALL_UNITS, settings] => units::follower::follow(settings),
         [crate::processes::tracer::WORD, seconds] => crate::processes::tracer::serve(seconds),
-        [pace::WORD, ref rest @ ..] => pace::main(rest),
+        [pace::WORD] => pace::main(),
         [backlog::WORD] => backlog::keep()
             .inspect_err(|error| println!("{error}"))
             .map_or(1, |()| 0),

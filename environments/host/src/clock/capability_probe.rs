@@ -39,10 +39,6 @@ fn attempt() -> Result<(), String> {
 pub(super) struct IdleChild(Pid);
 
 impl IdleChild {
-    pub fn pid(&self) -> Pid {
-        self.0
-    }
-
     pub fn start() -> Result<IdleChild, String> {
         // The flags do not contain SIGCHLD, so a `waitpid` of another thread does not reap the test process.
         let pid = unsafe { libc::syscall(libc::SYS_clone, 0, 0, 0, 0, 0) };

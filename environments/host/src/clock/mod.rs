@@ -8,7 +8,7 @@
 //!
 //! **Per host.** The module `host` skews the clock of a whole host, for example of a virtual machine.
 //!
-//! **Speed.** The module `pace` uses the same patch to make time run faster.
+//! **Skipped time.** The module `pace` uses the same patch to let the clocks jump.
 //!
 //! To verify a skew, the harness makes a thread of the skewed process read its clocks. The fault fails if a clock does
 //! not show the expected time.

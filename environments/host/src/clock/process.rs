@@ -62,6 +62,22 @@ pub(super) struct TargetProcess {
     original: Option<Vec<u8>>,
 }
 
+/// Changes the parameters of a patched process, without reading its block again.
+pub(super) struct ParameterWriter {
+    /// Addresses of the two slots, and of the sequence number.
+    slots: [u64; 2],
+    sequence: u64,
+    version: u32,
+}
+
+impl ParameterWriter {
+    pub fn write(&mut self, memory: &File, params: &SkewParams) -> io::Result<()> {
+        self.version = self.version.wrapping_add(1);
+        memory.write_all_at(&params.to_bytes(), self.slots[self.version as usize & 1])?;
+        memory.write_all_at(&self.version.to_ne_bytes(), self.sequence)
+    }
+}
+
 struct Plan {
     block: VdsoCodeBlock,
     writes: Vec<(u64, Vec<u8>)>,
@@ -303,11 +319,16 @@ impl TargetProcess {
     }
 
     /// Sets the parameters without a stop. The process must be patched already, or stand at the start of its program.
-    pub fn write_parameters(&self, memory: &File, params: &SkewParams) -> Result<(), TraceError> {
+    pub fn write_parameters(&self, memory: &File, params: &SkewParams) -> Result<ParameterWriter, TraceError> {
         let write = |plan: Plan| {
-            plan.writes
-                .iter()
-                .try_for_each(|(at, bytes)| self.write(memory, *at, bytes))
+            let mut writes = plan.writes.iter();
+            writes.try_for_each(|(at, bytes)| self.write(memory, *at, bytes))?;
+            let block = self.block(memory)?.ok_or(TraceError::Gone)?;
+            Ok(ParameterWriter {
+                slots: [0, 1].map(|slot| self.block_at() + block.parameter_offset(slot) as u64),
+                sequence: self.block_at() + stub::SEQUENCE as u64,
+                version: block.params_version(),
+            })
         };
         self.plan(memory, params)
             .and_then(write)

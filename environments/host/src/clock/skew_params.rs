@@ -106,22 +106,12 @@ impl ClockParams {
         ((i128::from(since) * i128::from(self.gain)) >> 32) as i64
     }
 
-    /// Returns the parameters that apply this skew to a faster clock. At the true time `at`, that clock is ahead by
-    /// `lead`.
-    pub fn on_faster_clock(&self, at: i64, lead: i64, speed: i64) -> ClockParams {
-        // The phase of a strobe depends on the base.
-        let base = if self.has_strobe() {
-            at + (self.base - at - lead) / speed
-        } else {
-            at
-        };
-        let shown = at + lead + (base - at) * speed;
+    /// Returns the parameters that apply this skew to a clock that is ahead of the true one by `lead`.
+    pub fn ahead_by(self, lead: i64) -> ClockParams {
         ClockParams {
-            drift: shown - base + self.drift + self.gained(shown - self.base),
-            base,
-            gain: speed * ((1 << 32) + self.gain) - (1 << 32),
-            swing: self.swing,
-            strobe: (self.strobe / speed).max(self.strobe.signum()),
+            drift: self.drift + lead,
+            base: self.base - lead,
+            ..self
         }
     }
 

@@ -1,4 +1,5 @@
 //! Simulates the effect of disk faults on writes and syncs, and undoes unsynced writes after a power cut.
+use crate::clock::pace::skipped_here;
 use crate::linux::tree::{ProcStat, Process, read_proc};
 use nix::sys::signal::Signal;
 use rand::RngExt;
@@ -240,6 +241,11 @@ impl Volume {
     }
 }
 
+/// A write ages in skipped time too.
+fn host_now() -> Instant {
+    Instant::now() + Duration::from(skipped_here())
+}
+
 /// Returns the process that a thread belongs to.
 fn writer(thread: i32) -> Option<Process> {
     let status = read_proc(format!("/proc/{thread}/status")).ok()?;
@@ -265,7 +271,7 @@ impl State {
             old,
             length,
             serial: self.serial,
-            written_at: Instant::now(),
+            written_at: host_now(),
         });
         while self.bytes > MOST || self.undo.len() > 1 << 20 {
             let oldest = self.undo.pop_front().expect("there is one");
@@ -276,7 +282,7 @@ impl State {
     /// Undoes all unsynced writes, newest first. Returns the number of lost bytes.
     fn undo_unsynced(&mut self) -> usize {
         if let WriteBack::After(age) = self.write_back {
-            let now = Instant::now();
+            let now = host_now();
             self.undo
                 .retain(|write| now - write.written_at < std::time::Duration::from(age));
         }

@@ -1,36 +1,70 @@
-//! Starts the pacers of the hosts, and proves their speed.
+//! Starts the pacer of the hosts, and adds what their networks know to its reports.
 use super::Executor;
-use crate::backend::PREFLIGHT_INCARNATION;
-use crate::clock::pace::{self, PaceOrder, PaceReport, Pacer, Readings, TimeLine};
-use crate::processes::SpawnSpec;
+use crate::clock::pace::{self, Conditions, PaceOrder, PaceReport, Pacer, TimeLine, Window};
+use crate::linux::tree::find_socket;
+use crate::network::flight::Outlook;
 use crate::remote::AGENT_SUBCOMMAND;
 use splitbrain_core::{Name, Proof, Skew};
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::process::Command;
 
+/// What the executor remembers of the orders for its pacer.
+#[derive(Default)]
+pub(super) struct Pacing {
+    line: TimeLine,
+    conditions: Conditions,
+}
+
 impl Executor {
-    /// Carries out an order for the time of `host`. The first one starts its pacer.
-    pub fn pace(&mut self, host: Name, order: PaceOrder) -> Result<PaceReport, String> {
-        let Some(pacer) = self.process_table.pacer(host) else {
-            return self.start_pacer(host, order);
-        };
-        let mut report = pacer.obey(order)?;
-        if let PaceOrder::Prove = order {
-            let readings = self
-                .probe(host, &report.line)
-                .map_err(|why| format!("the probe has failed: {why}"))?;
-            let seen = match report.is_skewed {
-                true => readings.check_sleep()?,
-                false => readings.check(&report.line)?,
-            };
-            let count = report.processes;
-            report.proof = Some(format!("{seen}; processes with these clocks: {count}"));
+    /// Carries out an order for the time of `hosts`, which are all hosts of this executor. The first one starts their
+    /// pacer.
+    pub fn pace(&mut self, hosts: &[Name], order: PaceOrder) -> Result<PaceReport, String> {
+        if let PaceOrder::Follow(line) | PaceOrder::Look(line) = order {
+            self.pacing.line = line;
+            line.publish();
         }
+        let Some(pacer) = self.process_table.pacer() else {
+            return self.start_pacer(hosts, order);
+        };
+        let mut report = pacer.obey(order.clone())?;
+        let done = match order {
+            PaceOrder::Look(_) if report.busy.is_none() => hosts
+                .iter()
+                .try_for_each(|host| self.look_at_network(*host, &mut report)),
+            PaceOrder::Assume(conditions) => self.assume(hosts, conditions),
+            _ => Ok(()),
+        };
+        done.map_err(|error| format!("failed to watch the connections: {error}"))?;
         Ok(report)
     }
 
-    fn start_pacer(&mut self, host: Name, order: PaceOrder) -> Result<PaceReport, String> {
+    fn assume(&mut self, hosts: &[Name], new: Conditions) -> io::Result<()> {
+        let old = std::mem::replace(&mut self.pacing.conditions, new.clone());
+        let now = self.pacing.line.now();
+        let mut changed = hosts.iter().filter(|_| old.paths != new.paths);
+        changed.try_for_each(|host| self.impaired(*host).0.flight()?.note_change(&old, &new, now))
+    }
+
+    fn look_at_network(&mut self, host: Name, report: &mut PaceReport) -> io::Result<()> {
+        self.impaired(host);
+        let impaired = self.impaired.get_mut(&host).expect("the host was added");
+        impaired.flush_tap();
+        let flight = impaired.flight()?;
+        if flight.is_settled && !report.active.contains(&host) {
+            return Ok(());
+        }
+        let find = |inode| {
+            let processes = self.process_table.processes_on(&[host]);
+            processes.iter().find_map(|(_, pid)| find_socket(pid.as_raw(), inode))
+        };
+        match flight.look(&self.pacing.conditions, self.pacing.line.now(), &find)? {
+            Outlook::Waits(why) => report.busy = Some(format!("{why} on {host}")),
+            Outlook::Until(time) => report.next = Window::of_next_jump([report.next, Window::at(time)].into_iter()),
+        }
+        Ok(())
+    }
+
+    fn start_pacer(&mut self, hosts: &[Name], order: PaceOrder) -> Result<PaceReport, String> {
         if !self.process_table.can_list_processes() {
             return Err("the sandbox cannot mount /proc".into());
         }
@@ -38,57 +72,25 @@ impl Executor {
         command.args([AGENT_SUBCOMMAND, pace::WORD]);
         let pacer = Pacer::start(command)?;
         let report = pacer.obey(order)?;
-        self.process_table.add_pacer(host, pacer);
+        self.process_table.set_pacer(pacer);
         // The processes of a container wait at their gate. One of them may start another one meanwhile.
         let table = &self.process_table;
         let mut adopted = Vec::new();
         while let Some(new) = table
-            .processes_on(&[host])
+            .processes_on(hosts)
             .into_iter()
             .find(|process| !adopted.contains(process))
         {
-            table.pacer(host).expect("the pacer was added").adopt(new.1)?;
+            table.pacer().expect("the pacer was added").adopt(new.0, new.1)?;
             adopted.push(new);
         }
         Ok(report)
     }
 
-    fn probe(&mut self, host: Name, line: &TimeLine) -> io::Result<Readings> {
-        let program = std::env::current_exe()?.display().to_string();
-        let dir = self.process_table.working_dirs_on(host).next();
-        let spawn = SpawnSpec {
-            host,
-            process: "probe".into(),
-            incarnation: PREFLIGHT_INCARNATION,
-            argv: vec![
-                program,
-                AGENT_SUBCOMMAND.into(),
-                pace::WORD.into(),
-                Readings::argument(line),
-            ],
-            env: Vec::new(),
-            dir: dir.map_or("/".into(), |(_, dir)| dir.into()),
-            use_fault_disk: false,
-        };
-        let (mut output, written) = io::pipe()?;
-        let mut text = String::new();
-        let streams = [
-            File::open("/dev/null")?.into(),
-            written.try_clone()?.into(),
-            written.into(),
-        ];
-        let (impaired, table) = self.impaired(host);
-        table
-            .spawn(spawn, impaired.netns.as_ref(), streams)
-            .map_err(io::Error::other)?;
-        output.read_to_string(&mut text)?;
-        serde_json::from_str(&text).map_err(|_| io::Error::other(format!("it printed {text:.200}")))
-    }
-
     /// The pacer traces all processes, so only it can reach their clocks.
     pub(super) fn verify_paced_skew(&self, host: Name, skew: Skew) -> Result<String, String> {
-        let pacer = self.process_table.pacer(host).expect("the host has a pacer");
-        Ok(match pacer.obey(PaceOrder::Prove)?.processes {
+        let pacer = self.process_table.pacer().expect("the host has a pacer");
+        Ok(match pacer.verify_clocks(host)? {
             _ if skew.is_none() => "clocks correct".into(),
             0 => Proof::PROCESS_ALREADY_DEAD.into(),
             count => format!("processes with the clock skew {skew}: {count}"),

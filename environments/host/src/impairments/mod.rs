@@ -7,6 +7,7 @@ pub use command::CommandUndo;
 
 use crate::isolation::ProcessIsolation;
 use crate::linux::threads::in_new_thread;
+use crate::network::flight::Flight;
 use crate::network::flows::{Candidates, FlowFaults};
 use crate::network::stand_in;
 use crate::network::tap::{FindingSink, Reporter, Tap};
@@ -47,6 +48,7 @@ pub(crate) struct ImpairedHost {
     /// The addresses of other hosts besides their main ones, such as virtual addresses.
     further_addresses: BTreeMap<IpAddr, Name>,
     flows: Option<FlowFaults>,
+    flight: Option<Flight>,
     tap: Option<Tap>,
     /// Working directory and variables of the host's first process.
     shell: Option<Shell>,
@@ -77,6 +79,7 @@ impl ImpairedHost {
             points: Points::default(),
             further_addresses: BTreeMap::new(),
             flows: None,
+            flight: None,
             tap: None,
             shell: None,
             active: BTreeMap::new(),
@@ -108,6 +111,25 @@ impl ImpairedHost {
         })??);
         let tap = self.tap.as_ref().filter(|_| has_backlog);
         tap.map_or(Ok(()), |tap| stand_in::relay::follow(tap.reporter()))
+    }
+
+    /// Reports what the tap has seen so far.
+    pub fn flush_tap(&self) {
+        self.tap.iter().for_each(Tap::flush);
+    }
+
+    /// Returns the watch of the host's connections.
+    pub fn flight(&mut self) -> io::Result<&mut Flight> {
+        let open = || {
+            if let Some(netns) = &self.netns {
+                setns(netns, CloneFlags::CLONE_NEWNET)?;
+            }
+            Flight::open(self.host)
+        };
+        match &mut self.flight {
+            Some(flight) => Ok(flight),
+            none => Ok(none.insert(in_new_thread(open)??)),
+        }
     }
 
     pub fn start_stand_in(&self, settings: stand_in::Settings) -> io::Result<()> {

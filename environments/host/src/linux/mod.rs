@@ -1,11 +1,13 @@
 //! Wraps the Linux interfaces that the crates for process, network, clock and disk faults share.
 //!
 //! - [`tree`]: reads the process table, and sends signals without the risk of a reused pid;
+//! - [`activity`]: reads whether threads run;
 //! - [`child`]: waits for a child process;
 //! - [`threads`]: starts threads that receive no signals;
 //! - [`untrusted`]: reads and writes files that a tested process may have replaced;
 //! - [`stderr_note!`](crate::stderr_note!): prints a message, even if standard error is closed.
 
+pub mod activity;
 pub mod child;
 mod stderr_note;
 pub mod threads;

@@ -1,14 +1,52 @@
 //! Helpers for starting threads, and a latch on which threads can wait.
+use super::activity::ThreadProbe;
 use nix::sys::signal::{SigSet, Signal};
+use std::cell::RefCell;
 use std::io;
 use std::panic::resume_unwind;
-use std::sync::{Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+thread_local! {
+    static CREW: RefCell<Crew> = RefCell::default();
+}
+
+/// The threads that a thread has started with [`spawn_named`], directly or through other threads of this module.
+#[derive(Clone, Default)]
+pub struct Crew(Arc<Mutex<Vec<(thread::ThreadId, ThreadProbe)>>>);
+
+impl Crew {
+    /// Returns the crew of the calling thread.
+    pub fn own() -> Crew {
+        CREW.with_borrow(Crew::clone)
+    }
+
+    fn members(&self) -> MutexGuard<'_, Vec<(thread::ThreadId, ThreadProbe)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns `true` if a member other than the calling thread runs.
+    pub fn is_busy(&self) -> bool {
+        let own = thread::current().id();
+        self.members().iter().any(|(id, probe)| *id != own && probe.is_busy())
+    }
+
+    /// Runs `work` in the calling thread, as a member.
+    pub fn employ<T>(self, work: impl FnOnce() -> T) -> T {
+        let own = thread::current().id();
+        self.members().extend(ThreadProbe::own().map(|probe| (own, probe)));
+        CREW.set(self.clone());
+        let result = work();
+        self.members().retain(|(id, _)| *id != own);
+        result
+    }
+}
 
 /// Starts a named thread that blocks all signals except crash signals such as SIGSEGV. Other threads of the program
 /// handle the blocked signals. SIGPIPE is also blocked, so a write to a closed pipe returns an error.
 pub fn spawn_named(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    let crew = Crew::own();
     let quiet = move || {
         let mut all = SigSet::all();
         for fault in [
@@ -21,7 +59,7 @@ pub fn spawn_named(name: &str, work: impl FnOnce() + Send + 'static) -> io::Resu
             all.remove(fault);
         }
         let _ = all.thread_block();
-        work();
+        crew.employ(work);
     };
     thread::Builder::new().name(name.into()).spawn(quiet).map_err(explain)
 }
@@ -37,10 +75,15 @@ pub fn in_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> 
 /// Calls `work` concurrently for all items, and returns the results in the order of the items. If the machine allows no
 /// more threads, the calling thread handles the remaining items.
 pub fn map_concurrently<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let crew = Crew::own();
+    let with_crew = |item| {
+        CREW.set(crew.clone());
+        work(item)
+    };
     thread::scope(|scope| {
         let threads: Vec<_> = items
             .iter()
-            .map(|item| thread::Builder::new().spawn_scoped(scope, || work(item)))
+            .map(|item| thread::Builder::new().spawn_scoped(scope, || with_crew(item)))
             .collect();
         let results = threads.into_iter().zip(items).map(|(thread, item)| match thread {
             Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),

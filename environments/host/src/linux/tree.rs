@@ -184,6 +184,30 @@ pub fn pidfd_open(pid: u32) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(RawFd::try_from(fd).expect("a descriptor fits into 32 bits")) })
 }
 
+/// Copies a descriptor of another process (`pidfd_getfd(2)`). Returns `None` if the process has closed it.
+pub fn copy_descriptor(pid: i32, descriptor: RawFd) -> io::Result<Option<OwnedFd>> {
+    let process = pidfd_open(pid.cast_unsigned())?;
+    // SAFETY: the system call has no pointer arguments.
+    match Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_getfd, process.as_raw_fd(), descriptor, 0) }) {
+        // SAFETY: the descriptor is new and has no other owner.
+        Ok(copy) => Ok(Some(unsafe { OwnedFd::from_raw_fd(copy as RawFd) })),
+        Err(Errno::EBADF | Errno::ESRCH) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns a copy of the descriptor with which a process holds the socket with this inode.
+pub fn find_socket(pid: i32, inode: u64) -> Option<OwnedFd> {
+    let name = format!("socket:[{inode}]");
+    let mut files = std::fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
+    let file = files.find(|file| {
+        file.path()
+            .read_link()
+            .is_ok_and(|target| target.as_os_str() == name.as_str())
+    })?;
+    copy_descriptor(pid, file.file_name().to_str()?.parse().ok()?).ok()?
+}
+
 /// Sends a signal through a pidfd. If the process has already ended, the function does nothing and returns no error.
 pub fn send_signal(pidfd: &OwnedFd, signal: Signal) -> io::Result<()> {
     let number = signal as libc::c_int;

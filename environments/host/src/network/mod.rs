@@ -21,6 +21,7 @@ mod delay_queues;
 pub mod dns_message;
 mod duplicator;
 mod egress;
+pub(crate) mod flight;
 pub mod flows;
 mod gate;
 pub mod link_shaper;

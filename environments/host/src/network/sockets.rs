@@ -1,16 +1,27 @@
 //! Lists and closes the TCP sockets of the calling thread's network namespace (sock_diag(7)).
-use crate::network::netlink::{HEADER_BYTES, Requester, encode_request};
+use crate::network::netlink::{HEADER_BYTES, Requester, attributes, encode_request};
 use netlink_sys::protocols::NETLINK_SOCK_DIAG;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
+/// The older request, which lists both families of addresses at once.
+const LIST_ALL: u16 = 18;
 const LIST: u16 = 20;
 const DESTROY: u16 = 21;
 const ESTABLISHED: u8 = 1;
+const SYN_SENT: u8 = 2;
+const SYN_RECEIVED: u8 = 3;
 const FIN_WAIT_1: u8 = 4;
 const FIN_WAIT_2: u8 = 5;
+const TIME_WAIT: u8 = 6;
+const CLOSED: u8 = 7;
 const LISTENING: u8 = 10;
+const ALL_STATES: u32 = 0xffe;
+/// The attribute with `struct tcp_info`, and its position in a message.
+const INFO: u16 = 2;
+const ATTRIBUTES: usize = HEADER_BYTES + 72;
+const KEEPALIVE_TIMER: u8 = 2;
 /// Size of `struct inet_diag_sockid`.
 const ID_BYTES: usize = 48;
 
@@ -25,6 +36,89 @@ pub struct TcpSocket {
     family: u8,
     /// Addresses, and a cookie that the kernel never reuses.
     id: [u8; ID_BYTES],
+}
+
+/// What a socket waits for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TcpState {
+    pub is_connecting: bool,
+    /// Whether TCP has found that it must send something again.
+    pub is_repeating: bool,
+    pub has_unacknowledged: bool,
+    pub has_unsent: bool,
+    pub has_keepalive: bool,
+    /// Real nanoseconds since data was last sent.
+    pub sent_ago: i64,
+    /// Numbers of the segments that have arrived, and of the bytes that the peer has acknowledged.
+    pub segments_in: u32,
+    pub acknowledged: u64,
+}
+
+impl TcpState {
+    /// Reads a `struct inet_diag_msg` with its `struct tcp_info`, which a half-open connection lacks.
+    fn parse(message: &[u8]) -> Option<TcpState> {
+        let &[_, state, timer] = message.get(HEADER_BYTES..)?.first_chunk()?;
+        let info = attributes(message.get(ATTRIBUTES..)?).find(|(kind, _)| *kind == INFO);
+        let info = info.unwrap_or_default().1;
+        let word = |at: usize| {
+            info.get(at..)
+                .and_then(<[u8]>::first_chunk)
+                .map_or(0, |word| u32::from_ne_bytes(*word))
+        };
+        let [segment_size, unacknowledged, selected, lost, sent_ago] = [16, 24, 28, 32, 44].map(word);
+        let [acknowledged, segments_in, unsent, window] = [120, 140, 144, 228].map(word);
+        // A rule of the host itself has refused the data, which is then not sent although the peer has room.
+        let is_refused = unacknowledged == 0 && unsent > 0 && window >= unsent.min(segment_size);
+        Some(TcpState {
+            is_connecting: matches!(state, SYN_SENT | SYN_RECEIVED),
+            is_repeating: info.get(2).is_some_and(|timeouts| *timeouts > 0) || selected + lost > 0 || is_refused,
+            has_unacknowledged: unacknowledged > 0,
+            has_unsent: unsent > 0,
+            has_keepalive: timer == KEEPALIVE_TIMER,
+            sent_ago: i64::from(sent_ago) * 1_000_000,
+            segments_in,
+            acknowledged: acknowledged.into(),
+        })
+    }
+}
+
+/// Lists the connections of the network namespace in which it was opened.
+pub struct Connections(Requester);
+
+impl Connections {
+    pub fn open() -> io::Result<Connections> {
+        Requester::open(NETLINK_SOCK_DIAG).map(Connections)
+    }
+
+    /// Returns the connections that can still send or receive.
+    pub fn list(&self) -> io::Result<Vec<(TcpSocket, TcpState)>> {
+        let states: u32 = ALL_STATES & !(1 << TIME_WAIT | 1 << CLOSED | 1 << LISTENING);
+        // `struct inet_diag_req`
+        let query = [
+            &[0, 0, 0, 1 << (INFO - 1)][..],
+            &[0; ID_BYTES],
+            &states.to_ne_bytes(),
+            &[0; 4],
+        ]
+        .concat();
+        let messages = self.0.dump(&encode_request(LIST_ALL, libc::NLM_F_DUMP, &query, &[]))?;
+        let read = |message: &Vec<u8>| Some((parse(message)?.1, TcpState::parse(message)?));
+        Ok(messages.iter().filter_map(read).collect())
+    }
+
+    /// See [`TcpSocket::destroy`].
+    pub fn destroy(&self, socket: &TcpSocket) -> io::Result<()> {
+        let request = encode_request(
+            DESTROY,
+            libc::NLM_F_ACK,
+            &query(socket.family, u32::MAX, &socket.id),
+            &[],
+        );
+        match self.0.execute(&request) {
+            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESTALE)) => Ok(()),
+            result => result,
+        }
+    }
 }
 
 /// Encodes `struct inet_diag_req_v2`.
@@ -84,11 +178,12 @@ impl TcpSocket {
     /// Aborts the connection. The local end gets `ECONNABORTED`, and the peer gets a reset. It is no error if the
     /// connection has already ended.
     pub fn destroy(&self) -> io::Result<()> {
-        let request = encode_request(DESTROY, libc::NLM_F_ACK, &query(self.family, u32::MAX, &self.id), &[]);
-        match Requester::open(NETLINK_SOCK_DIAG)?.execute(&request) {
-            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESTALE)) => Ok(()),
-            result => result,
-        }
+        Connections::open()?.destroy(self)
+    }
+
+    /// Returns a number that no other socket has had.
+    pub fn cookie(&self) -> u64 {
+        u64::from_ne_bytes(*self.id.last_chunk().expect("the id ends with the cookie"))
     }
 
     /// Returns `true` if `other` is the same socket, and not only a socket with the same addresses.

@@ -6,7 +6,7 @@
 //! Caveat: no other thread may wait for child processes (`waitpid`), because [`ProcessTable::reap`] needs their exit
 //! status.
 use super::scope::{ProcessLookup, proc_matches_pid_namespace};
-use super::tree::{self, Process};
+use super::tree::Process;
 use super::{SpawnSpec, UnexpectedExit, control_groups};
 use crate::backend::PREFLIGHT_INCARNATION;
 use crate::clock::pace::Pacer;
@@ -70,10 +70,8 @@ pub struct ProcessTable {
     adopted_groups: BTreeSet<PathBuf>,
     /// File that each new process sees as `/etc/hosts`.
     hosts_file: Option<CString>,
-    /// The pacer of each host whose time can run faster. It traces each process that starts on the host.
-    pacers: BTreeMap<Name, Pacer>,
-    /// The pacers and their children, which no fault may reach.
-    spared: BTreeSet<i32>,
+    /// The pacer, if time can jump. It traces each process that starts, and no fault may reach it.
+    pacer: Option<Pacer>,
     /// Shells that have got SIGTERM. They end at once, while the programs in their process groups shut down.
     pub(super) terminated_shells: BTreeSet<Pid>,
     /// The exits of such shells. Each counts when its process group is empty.
@@ -97,8 +95,7 @@ impl ProcessTable {
             scope,
             adopted_groups: BTreeSet::new(),
             hosts_file: None,
-            pacers: BTreeMap::new(),
-            spared: BTreeSet::new(),
+            pacer: None,
             terminated_shells: BTreeSet::new(),
             withheld_exits: Vec::new(),
         })
@@ -117,26 +114,19 @@ impl ProcessTable {
         Ok(())
     }
 
-    /// Returns the pacer of a host, if it has one.
-    pub(crate) fn pacer(&self, host: Name) -> Option<&Pacer> {
-        self.pacers.get(&host)
+    /// Returns the pacer, if the hosts have one.
+    pub(crate) fn pacer(&self) -> Option<&Pacer> {
+        self.pacer.as_ref()
     }
 
-    /// Gives the later processes of `host` to a pacer that has answered.
-    pub(crate) fn add_pacer(&mut self, host: Name, pacer: Pacer) {
-        let pid = pacer.pid().as_raw();
-        let all = tree::all_processes().unwrap_or_default();
-        let children = all
-            .iter()
-            .filter(|process| process.parent == pid)
-            .map(|process| process.pid);
-        self.spared.extend(children.chain([pid]));
-        self.pacers.insert(host, pacer);
+    /// Gives the later processes to a pacer that has answered.
+    pub(crate) fn set_pacer(&mut self, pacer: Pacer) {
+        self.pacer = Some(pacer);
     }
 
     fn found_on(&self, hosts: &[Name]) -> Vec<(Name, Process)> {
         let mut found = self.scope.processes_on(hosts);
-        found.retain(|(_, process)| !self.spared.contains(&process.pid));
+        found.retain(|(_, process)| self.pacer().is_none_or(|pacer| pacer.pid().as_raw() != process.pid));
         found
     }
 
@@ -207,7 +197,7 @@ impl ProcessTable {
         let host_name = spawn.env.iter().find(|(key, _)| key == "HOSTNAME" && netns.is_some());
         let host_name = host_name.map(|(_, name)| name.clone());
         let hosts_file = self.hosts_file.clone();
-        let admission = self.pacer(spawn.host).map(Pacer::admission).transpose();
+        let admission = self.pacer().map(|pacer| pacer.admission(spawn.host)).transpose();
         let admission = admission.map_err(|e| format!("failed to copy a descriptor: {e}"))?;
         let enter = move || {
             admission.iter().try_for_each(|admission| admission.wait())?;

@@ -4,13 +4,40 @@
 //! moment. A stopped process keeps the signal pending, which `/proc/PID/status` shows.
 use super::members::ProcessTable;
 use super::pause::{reported, threads};
-use super::tree::read_proc;
+use super::tree::{all_processes, read_proc};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::WaitPidFlag;
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getpgid};
 use std::time::{Duration, Instant};
 
 const SHELLS: [&str; 5] = ["sh", "dash", "bash", "zsh", "busybox"];
+
+/// Returns `true` if the mask `key` in the status of a process has SIGTERM.
+fn has_sigterm(status: &str, key: &str) -> bool {
+    let mask = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix(key)?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask >> (libc::SIGTERM - 1) & 1 == 1)
+}
+
+/// The kernel gives a signal to the main thread if it can, but to any thread of a process that was stopped. Python
+/// would then run its handler only when the main thread wakes for another reason.
+fn main_thread_takes_sigterm(pid: Pid) -> bool {
+    let status = read_proc(format!("/proc/{pid}/status")).unwrap_or_default();
+    has_sigterm(&status, "SigCgt:") && !has_sigterm(&status, "SigBlk:") && !status.contains("State:\tZ")
+}
+
+fn signal_main_thread_and_group(pid: Pid) {
+    // SAFETY: the system call has no pointer arguments.
+    unsafe { libc::syscall(libc::SYS_tgkill, pid.as_raw(), pid.as_raw(), libc::SIGTERM) };
+    let others = all_processes().unwrap_or_default().into_iter();
+    for process in others.filter(|process| process.pid != pid.as_raw()) {
+        if getpgid(Some(Pid::from_raw(process.pid))) == Ok(pid) {
+            // The process may have ended.
+            let _ = process.process_identity().signal(Signal::SIGTERM);
+        }
+    }
+}
 
 /// Returns the observed effect of the signal. If `sabotage` is true, SIGTERM is not sent.
 pub(super) fn terminate(
@@ -27,7 +54,7 @@ pub(super) fn terminate(
     let is_traced = members
         .running
         .iter()
-        .any(|process| process.pid == pid && !process.stopped && members.pacer(process.host).is_some());
+        .any(|process| process.pid == pid && !process.stopped && members.pacer().is_some());
     let awaits_report =
         || is_traced && threads(pid).0 > 0 && !reported(pid, WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT);
     while has_proc && (threads(pid).1 > 0 || awaits_report()) && Instant::now() < deadline {
@@ -37,19 +64,19 @@ pub(super) fn terminate(
     if has_proc && SHELLS.iter().any(|shell| program.ends_with(shell)) {
         members.terminated_shells.insert(pid);
     }
-    if !sabotage {
+    if !sabotage && has_proc && main_thread_takes_sigterm(pid) {
+        signal_main_thread_and_group(pid);
+    } else if !sabotage {
         let _ = killpg(pid, Signal::SIGTERM);
     }
     let status = read_proc(format!("/proc/{pid}/status")).unwrap_or_default();
     let has_ended = threads(pid) == (0, 0);
     let _ = kill(pid, Signal::SIGCONT);
-    let contains_sigterm = |key: &str| {
-        let mask = status
-            .lines()
-            .find_map(|line| u64::from_str_radix(line.strip_prefix(key)?.trim(), 16).ok());
-        mask.is_some_and(|mask| mask >> (libc::SIGTERM - 1) & 1 == 1)
-    };
-    match (contains_sigterm("ShdPnd:"), contains_sigterm("SigCgt:")) {
+    let contains_sigterm = |key| has_sigterm(&status, key);
+    match (
+        contains_sigterm("ShdPnd:") || contains_sigterm("SigPnd:"),
+        contains_sigterm("SigCgt:"),
+    ) {
         _ if !has_proc => Ok("was sent SIGTERM; without /proc, the delivery was not checked"),
         (true, true) => Ok("got SIGTERM, and has a handler"),
         (true, false) => Ok("got SIGTERM, and has no handler"),

@@ -24,7 +24,7 @@ fn main() -> ExitCode {
         Some("busy") => programs::busy(args[1].parse().expect("a number of threads")),
         Some("interrupted") => programs::interrupted(),
         Some("again") => programs::again(),
-        Some("pace") => ExitCode::from(splitbrain_host::clock::pace::main(&[]) as u8),
+        Some("pace") => ExitCode::from(splitbrain_host::clock::pace::main() as u8),
         Some("waits") => paced::waits(),
         Some("inside") => runner::run(moved::ALL.iter().chain(harm::ALL).chain(paced::ALL), "", |case| case()),
         _ => {

@@ -4,11 +4,10 @@
 use crate::Case;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use splitbrain_core::{ClockOffset, Skew, SkewedClocks};
+use splitbrain_core::{ClockOffset, Name, Skew, SkewedClocks};
 use splitbrain_host::clock::pace::{PaceOrder, Pacer, TimeLine, gate};
 use std::io::{BufRead, BufReader, Read};
 use std::net::{TcpListener, TcpStream};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, ExitCode, Stdio};
@@ -18,8 +17,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 pub const ALL: &[Case] = &[
     (
-        "each_kind_of_wait_follows_a_new_speed",
-        each_kind_of_wait_follows_a_new_speed,
+        "each_kind_of_wait_ends_after_a_jump",
+        each_kind_of_wait_ends_after_a_jump,
     ),
     ("a_skew_reaches_later_programs", a_skew_reaches_later_programs),
     (
@@ -32,7 +31,6 @@ pub const ALL: &[Case] = &[
 ];
 
 const WAIT: Duration = Duration::from_secs(600);
-const SPEED: u32 = 1000;
 const PATIENCE: Duration = Duration::from_secs(120);
 const SPEC: libc::timespec = libc::timespec {
     tv_sec: 600,
@@ -110,20 +108,7 @@ const WAITS: [(&str, fn()); 12] = [
     ("socket", || {
         let (mut stream, _listener) = connection();
         stream.set_read_timeout(Some(WAIT)).unwrap();
-        let idle = 5000;
-        let mut found = 0;
-        let mut size = 4;
-        let socket = stream.as_raw_fd();
-        let level = libc::IPPROTO_TCP;
-        let name = libc::TCP_KEEPIDLE;
-        unsafe { libc::setsockopt(socket, level, name, (&raw const idle).cast(), 4) };
-        // A read that has begun keeps its timeout.
-        std::thread::sleep(WAIT / 2);
-        unsafe { libc::getsockopt(socket, level, name, (&raw mut found).cast(), &mut size) };
-        assert!(
-            stream.read(&mut [0]).is_err() && found == idle / SPEED.cast_signed(),
-            "{found}"
-        );
+        assert!(stream.read(&mut [0]).is_err());
     }),
     ("raw clock", || {
         let mut raw = SPEC;
@@ -134,12 +119,20 @@ const WAITS: [(&str, fn()); 12] = [
     }),
 ];
 
+/// Returns the waits that a pacer can end here. A container without SYS_PTRACE hides the sockets from it.
+fn known_waits() -> impl Iterator<Item = (&'static str, fn())> {
+    let sees_sockets = splitbrain_host::linux::tree::copy_descriptor(std::process::id().cast_signed(), 1).is_ok();
+    WAITS
+        .into_iter()
+        .filter(move |(name, _)| sees_sockets || *name != "socket")
+}
+
 /// Starts all waits, and prints a line for each that has taken its time.
 pub fn waits() -> ExitCode {
     // SAFETY: the set is valid.
     unsafe { libc::sigprocmask(libc::SIG_BLOCK, &signals(&[libc::SIGALRM, libc::SIGUSR1]), null_mut()) };
     std::thread::scope(|scope| {
-        for (name, wait) in WAITS {
+        for (name, wait) in known_waits() {
             scope.spawn(move || {
                 let start = Instant::now();
                 wait();
@@ -160,8 +153,25 @@ fn pacer() -> Pacer {
     pacer
 }
 
+fn host() -> Name {
+    "n1".parse().unwrap()
+}
+
+/// Lets the clocks jump in steps of a minute until `child` ends, and returns its further lines.
+fn jump_until_end(pacer: &Pacer, child: &mut Child, lines: &Receiver<String>) -> Vec<String> {
+    let began = Instant::now();
+    let mut line = TimeLine::default();
+    while child.try_wait().unwrap().is_none() {
+        assert!(began.elapsed() < PATIENCE);
+        line = line.ahead_by(60_000_000_000);
+        assert_eq!(pacer.obey(PaceOrder::Look(line)).unwrap().obstacle, None);
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    lines.iter().collect()
+}
+
 fn start(pacer: Option<&Pacer>, command: &mut Command) -> (Child, Receiver<String>) {
-    if let Some(admission) = pacer.map(|pacer| pacer.admission().unwrap()) {
+    if let Some(admission) = pacer.map(|pacer| pacer.admission(host()).unwrap()) {
         // SAFETY: the function allocates nothing.
         unsafe { command.pre_exec(move || admission.wait()) };
     }
@@ -181,22 +191,17 @@ fn pid(child: &Child) -> Pid {
     Pid::from_raw(child.id().cast_signed())
 }
 
-fn each_kind_of_wait_follows_a_new_speed() {
+fn each_kind_of_wait_ends_after_a_jump() {
     let pacer = pacer();
     let (mut child, lines) = start(Some(&pacer), Command::new("/proc/self/exe").arg("waits"));
     assert_eq!(lines.recv_timeout(PATIENCE).unwrap(), "waiting");
-    // Neither a change of the speed nor a pause may end a wait early, or let it begin again.
-    for speed in [7, 1, 2] {
-        pacer.obey(PaceOrder::Change(speed)).unwrap();
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    // A pause must not end a wait early.
     for signal in [Signal::SIGSTOP, Signal::SIGCONT] {
         kill(pid(&child), signal).unwrap();
         std::thread::sleep(Duration::from_millis(20));
     }
-    assert_eq!(pacer.obey(PaceOrder::Change(SPEED)).unwrap().obstacle, None);
-    let mut ended: Vec<_> = std::iter::from_fn(|| lines.recv_timeout(PATIENCE).ok()).collect();
-    let mut expected = WAITS.map(|(name, _)| format!("{name}: ok"));
+    let mut ended = jump_until_end(&pacer, &mut child, &lines);
+    let mut expected: Vec<_> = known_waits().map(|(name, _)| format!("{name}: ok")).collect();
     ended.sort();
     expected.sort();
     assert_eq!(ended, expected);
@@ -206,18 +211,15 @@ fn each_kind_of_wait_follows_a_new_speed() {
 fn a_skew_reaches_later_programs() {
     let pacer = pacer();
     let year = 365 * 86_400;
-    pacer.obey(PaceOrder::Change(SPEED)).unwrap();
     let skew = Skew {
         clocks: SkewedClocks::Realtime,
         offset: ClockOffset(year * 1_000_000_000),
         ..Skew::default()
     };
-    assert!(!pacer.obey(PaceOrder::Prove).unwrap().is_skewed);
-    pacer.set_skew(skew).unwrap();
-    assert!(pacer.obey(PaceOrder::Prove).unwrap().is_skewed);
+    pacer.set_skew(host(), skew).unwrap();
     let now = UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
     let (mut child, lines) = start(Some(&pacer), Command::new("sh").args(["-c", "sleep 600; date +%s"]));
-    let shown: i64 = lines.recv_timeout(PATIENCE).unwrap().parse().unwrap();
+    let shown: i64 = jump_until_end(&pacer, &mut child, &lines)[0].parse().unwrap();
     assert!(
         (year + 600..year + 1_000_000).contains(&(shown - now)),
         "{}",
@@ -251,14 +253,13 @@ fn files_have_the_time_of_the_run() {
 fn only_valkey_finds_no_processor_flags() {
     let pacer = pacer();
     let script = "true </proc/version && ! true 2>/dev/null </proc/cpuinfo";
-    for (name, is_hidden, is_sentinel) in [
-        ("valkey-cli", false, false),
-        ("/bin/valkey-server", true, false),
-        ("redis-sentinel", true, true),
+    for (name, is_hidden) in [
+        ("valkey-cli", false),
+        ("/bin/valkey-server", true),
+        ("redis-sentinel", true),
     ] {
         let (mut child, _) = start(Some(&pacer), Command::new("bash").arg0(name).args(["-c", script]));
         assert_eq!(child.wait().unwrap().success(), is_hidden, "{name}");
-        assert_eq!(pacer.obey(PaceOrder::Report).unwrap().tolerance.is_some(), is_sentinel);
     }
 }
 
@@ -268,13 +269,12 @@ fn a_gate_opens_only_for_its_pacer() {
     let file = dir.path().join("gate");
     std::fs::write(&file, gate::executable().unwrap()).unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o755)).unwrap();
-    pacer.obey(PaceOrder::Change(SPEED)).unwrap();
     for (program, code) in [("sh", 0), ("missing", 127)] {
-        let command = [program, "-c", "echo $WORD; sleep 600"].map(String::from);
+        let command = [program, "-c", "echo $WORD"].map(String::from);
         let arguments = gate::arguments(&command, "/none:/bin");
         let (mut child, lines) = start(None, Command::new(&file).args(arguments).env("WORD", "open"));
         assert!(lines.recv_timeout(Duration::from_millis(200)).is_err() && child.try_wait().unwrap().is_none());
-        pacer.adopt(pid(&child)).unwrap();
+        pacer.adopt(host(), pid(&child)).unwrap();
         assert_eq!(
             lines.recv_timeout(PATIENCE).ok(),
             (code == 0).then(|| "open".to_string())

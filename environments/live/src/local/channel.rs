@@ -55,7 +55,7 @@ pub(crate) enum SandboxCommand {
     /// Check that the clocks of processes can be skewed.
     CheckClockSupport,
     StartNameServer(Vec<(String, Name)>),
-    /// Send an order to the pacers of all hosts.
+    /// Send an order to the pacer.
     Pace(PaceOrder),
     /// Start the stand-in of a host.
     StandIn(Name, stand_in::Settings),
@@ -92,7 +92,7 @@ pub(crate) enum Report {
     /// A command failed. The value is the reason.
     Failed(String),
     Traffic(Vec<LinkTrafficCounters>),
-    Paced(Vec<(Name, PaceReport)>),
+    Paced(PaceReport),
     /// A process exited without a kill command.
     Exited(UnexpectedExit),
 }

@@ -16,7 +16,7 @@ use nix::unistd::{fchown, geteuid};
 use splitbrain_core::Action;
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
-use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
+use splitbrain_host::clock::pace::{PaceOrder, PaceReport, Window};
 use splitbrain_host::executor::Executor;
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::processes::{ProcessLookup, SpawnSpec};
@@ -36,6 +36,8 @@ struct Init {
     executor: Executor,
     cluster: Option<Cluster>,
     sabotage: Option<FaultBypass>,
+    /// Whether the switch may have delayed packets.
+    has_shapes: bool,
 }
 
 struct Cluster {
@@ -53,6 +55,7 @@ pub(super) fn run(socket: OwnedFd, parent: OwnedFd) -> i32 {
                 executor,
                 cluster: None,
                 sabotage: None,
+                has_shapes: false,
             };
             let served = init.serve(&socket, &parent);
             if let Some(Cluster { switch, hosts, .. }) = init.cluster.take() {
@@ -176,6 +179,7 @@ impl Init {
 
     fn set_up(&mut self, setup: Setup, fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
         let pcap = <[OwnedFd; 2]>::try_from(fds).ok().map(|fds| fds.map(File::from));
+        net::use_small_tables();
         self.executor.process_table.isolation =
             isolate_init(setup.isolation, &setup.hosts_folder, setup.started_by_root)
                 .map_err(|e| format!("{e:#}; a trusted system can run with --isolation off"))?;
@@ -234,18 +238,23 @@ impl Init {
         }])
     }
 
-    fn pace(&mut self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
-        // The servers are first, so that a skip does not shorten a lease that a candidate renews after its own skip.
-        let hosts: Vec<_> = self.cluster()?.hosts.keys().rev().copied().collect();
-        let report = |host| {
-            Ok((
-                host,
-                self.executor
-                    .pace(host, order)
-                    .map_err(|why| format!("{host}: {why}"))?,
-            ))
+    fn pace(&mut self, order: PaceOrder) -> Result<PaceReport, String> {
+        let cluster = self.cluster.as_ref().ok_or("the cluster is not set up")?;
+        let hosts: Vec<_> = cluster.hosts.keys().copied().collect();
+        let line = match order {
+            PaceOrder::Look(line) if self.has_shapes => Some(line),
+            _ => None,
         };
-        hosts.into_iter().map(report).collect()
+        let mut report = self.executor.pace(&hosts, order)?;
+        if let Some(line) = line {
+            let (has_sent, next) = cluster.switch.catch_up().map_err(|e| e.to_string())?;
+            report.busy = report.busy.or(has_sent.then(|| "a delayed packet".into()));
+            let delayed = next.map(|wait| Window::at(line.now() + wait.0.cast_signed()));
+            report.next = Window::of_next_jump(delayed.into_iter().chain([report.next]));
+        }
+        // An exit must have its event before the next jump.
+        self.executor.process_table.reap(&[])?;
+        Ok(report)
     }
 
     fn start_tap(&mut self, host: Name, patterns: &[String], mut fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
@@ -278,6 +287,7 @@ impl Init {
     }
 
     fn shape(&mut self, links: &[Link], shape: TrafficShape) -> Result<Vec<Proof>, String> {
+        self.has_shapes = true;
         let switch = &self.cluster()?.switch;
         switch.set_shape(links, shape).map_err(|e| e.to_string())?;
         let faults = switch.link_faults(links).map_err(|e| e.to_string())?;

@@ -47,6 +47,12 @@ fn mac(n: usize) -> Mac {
 /// The network of each host, and the switch ports to which the hosts are connected.
 pub(super) type Network = (BTreeMap<Name, Host>, Vec<(Port, OwnedFd)>);
 
+/// Gives the later hosts small tables of connections, because each jump of the clock walks through them. Before Linux
+/// 6.1, they share the large table of the machine.
+pub(super) fn use_small_tables() {
+    let _ = fs::write("/proc/sys/net/ipv4/tcp_child_ehash_entries", "512");
+}
+
 pub(super) fn build(names: &[Name]) -> Result<Network, String> {
     assert!(names.len() <= MAX_HOSTS, "the number of hosts is limited");
     let mut near = Netlink::open().map_err(|e| format!("failed to open a netlink socket: {e}"))?;

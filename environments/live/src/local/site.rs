@@ -326,12 +326,16 @@ impl HostBackend for LocalCluster {
         self.sandbox.run_command(&command, &[])
     }
 
-    fn pace(&self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
+    fn pace(&self, order: PaceOrder) -> Result<Vec<PaceReport>, String> {
         match self.sandbox.send_and_await_reply(&SandboxCommand::Pace(order), &[])? {
-            Report::Paced(reports) => Ok(reports),
+            Report::Paced(report) => Ok(vec![report]),
             Report::Failed(why) => Err(why),
             other => Err(format!("unexpected answer of the sandbox: {other:?}")),
         }
+    }
+
+    fn delays_in_run_time(&self) -> bool {
+        true
     }
 
     fn start_tap(&self, host: Name, patterns: &[String], sink: FindingSink) -> Result<(), String> {

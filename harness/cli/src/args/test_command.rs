@@ -48,7 +48,7 @@ pub struct TestArgs {
     /// Scenarios to run, comma separated, see `list scenarios` [default: all]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub scenario: Option<Vec<String>>,
-    /// Repeat the scenarios that failed or had a hazard in the latest scorecard, and compare the results
+    /// Repeat the scenarios that failed or had a hazard in the latest scorecard, often enough to trust a fix
     #[arg(long, conflicts_with = "scenario")]
     pub failed: bool,
     #[command(flatten)]

@@ -67,14 +67,8 @@ pub fn with_progress<T>(
 }
 
 /// Says what a scorecard waits for.
-fn awaited(active: &[&str], unconfirmed: usize) -> String {
+fn awaited(active: &[&str]) -> String {
     match active {
-        _ if unconfirmed > 0 && unconfirmed >= active.len() => {
-            format!(
-                "; repeating {} at real speed",
-                plural(unconfirmed as u64, "row", "rows")
-            )
-        }
         [] => String::new(),
         [only] => format!("; waiting for {}", truncate_text(only, 50)),
         [first, others @ ..] => format!("; waiting for {} and {} more", truncate_text(first, 50), others.len()),
@@ -91,7 +85,7 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
     } = reporter;
     let has_only_rows = *detail == Detail::Rows;
     match progress {
-        Progress::Found { .. } | Progress::Confirming { .. } | Progress::Searched { .. } if has_only_rows => {}
+        Progress::Found { .. } | Progress::Searched { .. } if has_only_rows => {}
         Progress::Unconfirmed { scenario, finding, .. } if has_only_rows => {
             let is_new = announced.insert(finding.kind.clone());
             let scenario = if scenario.is_empty() {
@@ -142,14 +136,11 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
                 line.print_permanent_line(&parts.join("; "));
             }
         }
-        Progress::ScorecardStarted { runs, time, speed, .. } => {
+        Progress::ScorecardStarted { runs, time, skips, .. } => {
             let time = scorecard::rough_time(time.into());
-            let speed = (speed > 1).then(|| format!(" at up to {speed} times real speed"));
+            let skipping = if skips { ", skipping idle time" } else { "" };
             let runs = plural(runs as u64, "scenario", "scenarios");
-            line.print_permanent_line(&format!(
-                "the scorecard runs {runs}, and takes about {time}{}",
-                speed.unwrap_or_default()
-            ));
+            line.print_permanent_line(&format!("the scorecard runs {runs}, and takes about {time}{skipping}"));
         }
         Progress::Unconfirmed {
             scenario,
@@ -165,7 +156,6 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
             );
             line.print_permanent_line(&truncate_text(&text, 600));
         }
-        Progress::Confirming { kind, .. } => line.print_permanent_line(&format!("repeating at real speed: {kind}")),
         Progress::ScenarioEnded { row, .. } => line.print_permanent_line(&scorecard::progress_line(row)),
         Progress::Found { run, finding } => {
             line.print_permanent_line(&format!("run {run}: {}: {}", finding.kind, finding.title));
@@ -176,7 +166,7 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
         Progress::Diagnosed(cause) => line.print_permanent_line(&cause.headline()),
         Progress::Scored {
             done,
-            unconfirmed,
+            seen,
             active,
             rows,
             elapsed,
@@ -188,8 +178,9 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
                 let seconds = elapsed.as_secs();
                 let left = scorecard::rough_time(left);
                 format!(
-                    "{seconds} s: {done} of {rows} rows, about {left} left{}",
-                    awaited(active, unconfirmed)
+                    "{seconds} s, and {} for the programs: {done} of {rows} rows, about {left} left{}",
+                    scorecard::rough_time(seen.into()),
+                    awaited(active)
                 )
             });
         }

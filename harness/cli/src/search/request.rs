@@ -48,7 +48,8 @@ impl<'a> Request<'a> {
             .transpose()?;
         if let Some((earlier, _)) = &earlier {
             let failing = earlier.rows.iter().filter(|row| scorecard::needs_change(row));
-            card.selected = Some(failing.map(|row| row.scenario.clone()).collect());
+            card.clean_runs = failing.map(|row| (row.scenario.clone(), row.runs_to_clear())).collect();
+            card.selected = Some(card.clean_runs.keys().cloned().collect());
         }
         card.baseline = std::mem::take(&mut ci.baseline);
         Ok((Request { flags, ci, earlier }, card))

@@ -186,7 +186,7 @@ fn format_outcome(
         text += &match unconfirmed.iter().find(|unconfirmed| unconfirmed.kind == *kind) {
             Some(found) => format!("\n{}\n", wrap(&show_hidden_chars(&found.to_string()), terminal_width())),
             None => {
-                format!("\nnot counted: {kind} at speed or on an overloaded machine, which did not repeat\n{title}\n")
+                format!("\nnot counted: {kind} on an overloaded machine, which did not repeat\n{title}\n")
             }
         };
         text.extend(run.iter().map(|run| format!("run: {}\n", run.display())));

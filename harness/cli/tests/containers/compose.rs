@@ -65,8 +65,8 @@ fn each_fault_is_verified_on_members_without_privileges() {
 }
 
 #[test]
-#[ignore = "nightly: repeats a scorecard at speed in compose"]
-fn rows_share_a_project_whose_time_is_faster() {
+#[ignore = "nightly: runs a scorecard in compose"]
+fn rows_share_a_project_that_skips_time() {
     let _one = one_docker_run();
     let bench = Bench::new();
     let slow = |name| member(name) + "      --heartbeat-interval 1000 --election-timeout 10000\n";
@@ -84,7 +84,7 @@ fn rows_share_a_project_whose_time_is_faster() {
         leader = { pointer = "/leader", same-as = "/header/member_id" }
     "#;
     write(&bench, "plan.toml", plan);
-    let search = "search plan.toml --only-scorecard --scenario leader-crashes,standby-crashes --speed 6 --jobs 1";
+    let search = "search plan.toml --only-scorecard --scenario leader-crashes,standby-crashes --jobs 1";
     let ran = bench
         .run(&format!("{search} --seed 1 --json --base-image {}", base_image()))
         .exits(0);

@@ -1,8 +1,7 @@
-//! Tests of runs and scorecards whose time is faster.
+//! Tests of runs and scorecards that skip idle time.
 use crate::common::{Bench, elections, faults};
 use serde_json::Value;
-use splitbrain_core::Body;
-use std::collections::BTreeSet;
+use splitbrain_core::{Body, Nanos};
 use std::fs;
 
 const SERVICE: &str = include_str!("../../../../workloads/definitions/benches/mistakes/service.py");
@@ -24,42 +23,11 @@ fn each_fault_acts_in_the_time_of_the_system() {
         observe = { elected = 'became the leader', deposed = 'stepped down|standing by', work = 'did the work' }";
     fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     fs::write(bench.dir.path().join("service.py"), SERVICE).unwrap();
-    let ran = bench.run("run plan.toml --seed 1 --speed 10").exits(0);
-    assert!(ran.err.contains("times faster"), "{}", ran.err);
+    let ran = bench.run("run plan.toml --seed 1 --speed auto").exits(0);
+    assert!(ran.err.contains("the programs saw"), "{}", ran.err);
     let history = bench.history("candidate");
     // With timers at real speed, the lease would outlast each fault.
     assert!(faults(&history) == 6 && elections(&history) >= 5);
-    let proven = history.events.iter().filter_map(|event| match &event.body {
-        Body::Speed(host, report) => report.proof.as_ref().map(|_| host),
-        _ => None,
-    });
-    assert_eq!(proven.collect::<BTreeSet<_>>().len(), 3);
-}
-
-#[test]
-fn a_fault_waits_for_a_job_at_real_speed() {
-    let bench = Bench::new();
-    let plan = "candidates = 1\ntime-limit = '90s'
-        script = [{ at = '60s', when = 'log:job', lasting = '1s', fault = 'pause', target = 'event-host' }]
-        [deploy]\nfailure-timeout = '40s'
-        [deploy.candidate]\ncommand = 'sh jobs.sh'\nfiles = ['jobs.sh']\nobserve.job = 'job (?P<key>.+)'";
-    fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
-    let jobs = "for n in $(seq 1000); do echo job $n; sleep 1; done";
-    fs::write(bench.dir.path().join("jobs.sh"), jobs).unwrap();
-    bench.run("run plan.toml --seed 1 --speed 10").exits(0);
-    let events = bench.history("candidate").events;
-    let fault = events
-        .iter()
-        .position(|event| matches!(event.body, Body::Fault(_)))
-        .unwrap();
-    let speeds: Vec<_> = events[..fault]
-        .iter()
-        .filter_map(|event| match &event.body {
-            Body::Speed(_, report) => Some(report.factor),
-            _ => None,
-        })
-        .collect();
-    assert!(speeds.contains(&10) && speeds.last() == Some(&1), "{speeds:?}");
 }
 
 /// Compares the start time of a late child with the clock, as Patroni does for PostgreSQL.
@@ -85,44 +53,154 @@ fn the_start_of_a_process_is_in_the_time_of_the_system() {
     assert!(log.contains("agrees"), "{log}");
 }
 
-/// c1 always leads. c2 joins it if its clock is ahead of the real time of `/proc` by `$LEAD` seconds.
-const RIVALS: &str = r#"[ "$HOSTNAME" = c1 ] && echo won || echo lost
-sleep 4
-boot=$(sed -n 's/^btime //p' /proc/stat)
-until [ $(($(date +%s) - boot - $(cut -d. -f1 /proc/uptime))) -ge "$LEAD" ]; do sleep 1; done
-[ "$HOSTNAME" = c1 ] || echo won
-exec sleep 100000"#;
+const SOCKETS: &str = include_str!("speed/sockets.py");
 
-fn scorecard_of_rivals(bench: &Bench, lead: i32, code: i32) -> Value {
+#[test]
+fn tcp_keeps_its_times_when_the_clock_jumps() {
+    let bench = Bench::new();
+    let plan = "candidates = 1\ntime-limit = '260s'\ncheck-standbys = false
+        script = [
+            { at = '20s', lasting = '100s', fault = 'partition', target = 'leader' },
+            { at = '200s', lasting = '30s', fault = 'packet', target = 'all', packets = { delay = '1500ms' } },
+        ]
+        [deploy]\nfailure-timeout = '10m'
+        server = { command = '/usr/bin/python3 -S sockets.py server', files = ['sockets.py'], ports = [7000] }
+        [deploy.candidate]\ncommand = '/usr/bin/python3 -S sockets.py client'\nfiles = ['sockets.py']
+        observe.elected = 'won'";
+    fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    fs::write(bench.dir.path().join("sockets.py"), SOCKETS).unwrap();
+    bench.run("run plan.toml --seed 1 --speed auto").exits(0);
+    let log = fs::read_to_string(bench.latest("candidate").join("logs/c1-candidate.log")).unwrap();
+    let times = |name: &str| {
+        let own = log
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        own.collect::<Vec<f64>>()
+    };
+    // The upper bounds only tell these times from those of a timer in real time, which would never fire.
+    for (name, expected) in [("read", 8.0), ("user", 21.0), ("keepalive", 65.0)] {
+        let found = times(name);
+        assert!(
+            found.len() == 1 && (expected - 1.0..expected + 10.0).contains(&found[0]),
+            "{name}: {log}"
+        );
+    }
+    let answers = times("answer");
+    let slow: Vec<_> = answers.iter().filter(|time| **time > 2.5).collect();
+    assert!(
+        (95.0..140.0).contains(slow[0]),
+        "the retransmission follows the healing: {log}"
+    );
+    // Each byte needs a round trip of 3 s.
+    assert!(slow.len() > 2 && slow[1..].iter().all(|time| **time < 12.0), "{log}");
+}
+
+/// Computes for a second after each long sleep, and prints by how much the clock has jumped meanwhile.
+const COMPUTER: &str = r#"import time
+lead = lambda: time.clock_gettime(time.CLOCK_BOOTTIME) - float(open("/proc/uptime").read().split()[0])
+print("won", flush=True)
+while True:
+    time.sleep(600)
+    before, began = lead(), time.process_time()
+    while time.process_time() < began + 1:
+        pass
+    print("jumped", round(lead() - before), flush=True)"#;
+
+fn skipped(bench: &Bench) -> (Nanos, Nanos) {
+    let mut events = bench.history("candidate").events.into_iter().rev();
+    let last = events.find_map(|event| match event.body {
+        Body::Speed(_, report) => Some((report.skipped?, event.time)),
+        _ => None,
+    });
+    last.unwrap()
+}
+
+#[test]
+fn work_keeps_its_duration() {
+    let bench = Bench::new();
+    let plan = "candidates = 1\ntime-limit = '25m'\ncheck-standbys = false\n[deploy]\nfailure-timeout = '10m'
+        [deploy.candidate]\ncommand = '/usr/bin/python3 -S busy.py'\nfiles = ['busy.py']\nobserve.elected = 'won'";
+    fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    fs::write(bench.dir.path().join("busy.py"), COMPUTER).unwrap();
+    bench.run("run plan.toml --faults none --speed auto").exits(0);
+    let log = fs::read_to_string(bench.latest("candidate").join("logs/c1-candidate.log")).unwrap();
+    let jumps: Vec<_> = log.lines().filter_map(|line| line.strip_prefix("jumped ")).collect();
+    assert!(jumps.len() > 1 && jumps.iter().all(|time| *time == "0"), "{log}");
+    assert!(skipped(&bench).0 > Nanos::secs(1000));
+}
+
+fn run_script(bench: &Bench, command: &str, flags: &str) -> String {
     let plan = format!(
-        "candidates = 2\ncheck-standbys = false\n[deploy]\nfailure-timeout = '3s'\npromises.exclusion = 'always'
-         [deploy.candidate]\ncommand = 'sh rivals.sh'\nfiles = ['rivals.sh']\nenv.LEAD = '{lead}'
-         observe = {{ elected = 'won', deposed = 'lost' }}"
+        "candidates = 1\ncheck-standbys = false\n[deploy]\nfailure-timeout = '1m'
+         [deploy.candidate]\ncommand = 'echo won; {command}'\nobserve.elected = 'won'"
     );
     fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
-    fs::write(bench.dir.path().join("rivals.sh"), RIVALS).unwrap();
-    let ran = bench
-        .run("search plan.toml --only-scorecard --scenario no-fault --speed 4 --json")
-        .exits(code);
-    serde_json::from_str(&ran.out).unwrap()
+    bench.run(&format!("run plan.toml --faults none {flags}")).exits(0).err
 }
 
 #[test]
-fn a_violation_at_speed_counts_after_its_repetition() {
-    let search = scorecard_of_rivals(&Bench::new(), -1, 1);
-    let row = &search["scorecard"]["rows"][0];
-    assert!(
-        row["result"] == "violation" && row["speed"].is_u64() && search["doubts"].is_null(),
-        "{search}"
-    );
-}
-
-#[test]
-fn a_violation_that_needs_the_speed_fails_nothing() {
+fn a_number_limits_the_mean_speed() {
     let bench = Bench::new();
-    let search = scorecard_of_rivals(&bench, 3, 0);
-    assert_eq!(search["scorecard"]["rows"][0]["result"], "survived");
-    assert_eq!(search["doubts"][0]["severity"], "violation");
-    let run = bench.dir.path().join(search["doubts"][0]["run"].as_str().unwrap());
-    bench.run(&format!("check {}", run.display())).exits(1);
+    run_script(&bench, "sleep 1000", "--speed 4 --time-limit 12s");
+    let (skipped, time) = skipped(&bench);
+    assert!(skipped > Nanos::ZERO && skipped * 4 <= time * 3, "{skipped} of {time}");
+}
+
+#[test]
+fn a_program_that_never_sleeps_is_named() {
+    let bench = Bench::new();
+    let notes = run_script(&bench, "exec sha256sum /dev/zero", "--speed auto --time-limit 6s");
+    assert!(notes.contains("sha256sum on c1 kept time from jumping"), "{notes}");
+}
+
+#[test]
+fn a_fix_needs_five_clean_runs() {
+    let bench = Bench::new();
+    let test = |leaders: &str, flag: &str, code| {
+        let plan = format!(
+            "candidates = 2\ncheck-standbys = false\n[deploy]\nfailure-timeout = '3s'\npromises.exclusion = 'always'
+             [deploy.candidate]
+             command = 'echo lost; case $HOSTNAME in {leaders}) sleep ${{HOSTNAME#c}}; echo won;; esac; sleep 1000'
+             observe = {{ elected = 'won', deposed = 'lost' }}"
+        );
+        fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+        let ran = bench.run(&format!("test plan.toml {flag} --json")).exits(code);
+        serde_json::from_str::<Value>(&ran.out).unwrap()["scorecard"]["rows"][0].clone()
+    };
+    let broken = test("c*", "--scenario no-fault", 1);
+    assert!(broken["hits"] == 1 && broken["speed"].is_u64(), "{broken}");
+    assert_eq!(test("c1", "--failed", 0)["runs"], 5);
+}
+
+/// Python runs the handler in the main thread, which has no other reason to wake.
+const THREADS: &str = r#"import signal, sys, threading
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(print("lost")))
+for _ in range(30):
+    threading.Thread(target=threading.Event().wait, daemon=True).start()
+print("won", flush=True)
+threading.Event().wait()"#;
+
+#[test]
+fn sigterm_reaches_the_main_thread() {
+    let bench = Bench::new();
+    let fault =
+        |at| format!("{{ at = '{at}m', lasting = '40s', fault = 'terminate', target = 'leader', grace = '30s' }}");
+    let plan = format!(
+        "candidates = 1\ntime-limit = '5m'\ncheck-standbys = false\nscript = [{}]\n[deploy]\nfailure-timeout = '1m'
+         [deploy.candidate]\ncommand = '/usr/bin/python3 -S app.py'\nfiles = ['app.py']
+         observe = {{ elected = 'won', deposed = 'lost' }}",
+        [1, 2, 3, 4].map(fault).join(", ")
+    );
+    fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    fs::write(bench.dir.path().join("app.py"), THREADS).unwrap();
+    bench.run("run plan.toml --speed auto").exits(0);
+    let log = fs::read_to_string(bench.latest("candidate").join("logs/c1-candidate.log")).unwrap();
+    assert_eq!(log.matches("lost").count(), 4, "{log}");
+    // The control process needs real time to describe an exit, in which the clock must not jump.
+    let events = bench.history("candidate").events;
+    let times = |is_wanted: fn(&Body) -> bool| events.iter().filter(move |event| is_wanted(&event.body));
+    let exits = times(|body| matches!(body, Body::Exited { .. }));
+    for (exit, step_down) in exits.zip(times(|body| matches!(body, Body::Deposed { .. }))) {
+        assert!(exit.time < step_down.time + Nanos::secs(15), "{exit:?} {step_down:?}");
+    }
 }

@@ -222,7 +222,7 @@ declare_events! {
         Lock(Box<LockEvent>),
         /// The witness of the lock server on this host has contact, or has none.
         Witness(Box<WitnessReport>),
-        /// The speed of the run has changed, or was proven on this host.
+        /// The run has skipped this much time so far, or can no longer skip any.
         Speed(Box<SpeedReport>),
         /// The clocks of all hosts have reached a step of a tick.
         Tick(TickEvent),
@@ -608,7 +608,7 @@ impl UnsolicitedEvent {
             Self::Lock(event) => (Some(&mut event.key), Vec::new()),
             Self::LockWanted(demand) => (Some(&mut demand.key), Vec::new()),
             Self::Witness(report) => (None, vec![&mut report.note]),
-            Self::Speed(report) => (None, report.obstacle.iter_mut().collect()),
+            Self::Speed(report) => (None, report.obstacle.iter_mut().chain(&mut report.busy).collect()),
             Self::Sampled(request) => (Some(&mut request.line), vec![&mut request.kind]),
             Self::Wrote(write) | Self::WriteHeld(write) => {
                 write.job.iter_mut().for_each(|job| *job = hide(job));

@@ -1,23 +1,29 @@
 //! How often a run looks at an observed program. The intervals follow its failure timeout.
 use super::Plan;
 use crate::Nanos;
-use crate::speed::Pacing;
+use crate::speed::Speed;
 
 /// With a shorter timeout, a run has few quiet periods, and is always watched closely.
 const MIN_TIMEOUT: Nanos = Nanos::secs(6);
+/// The same for a run that skips idle time, in which each request costs real time.
+const MIN_SKIPPED_TIMEOUT: Nanos = Nanos::secs(2);
+const SURVEY_FACTOR: u32 = 10;
 const MAX_HEARTBEAT: Nanos = Nanos::secs(10);
-/// Highest speed at which a wait of 1 s for a server is enough real time.
-const PATIENT_SPEED: u32 = 20;
 
 impl Plan {
+    fn skips_time(&self) -> bool {
+        self.speed.is_some_and(|speed| speed != Speed::REAL)
+    }
+
     /// A survey does not know the timeout yet.
     fn long_timeout(&self) -> Option<Nanos> {
         self.deploy.judged_signal().filter(|signal| !signal.survey)?;
-        self.deploy.failure_timeout.filter(|timeout| *timeout >= MIN_TIMEOUT)
-    }
-
-    fn observed_pacing(&self) -> Option<Pacing> {
-        self.speed?.pacing(self.long_timeout()?)
+        let least = if self.skips_time() {
+            MIN_SKIPPED_TIMEOUT
+        } else {
+            MIN_TIMEOUT
+        };
+        self.deploy.failure_timeout.filter(|timeout| *timeout >= least)
     }
 
     /// Returns the time between two requests to an observer while nothing changes, or `None` if it is asked often.
@@ -27,7 +33,7 @@ impl Plan {
 
     /// Like [`Plan::heartbeat`], for the reports of a witness. A proof needs two of them.
     pub fn witness_heartbeat(&self) -> Option<Nanos> {
-        Some(Nanos(self.heartbeat()?.0 / 2).min(Nanos::millis(1500)))
+        Some(Nanos(self.heartbeat()?.0 / 2).min(Nanos::millis(1500).max(self.longest_gap())))
     }
 
     /// Returns the time between two samples of a status page beside a stable leader, if it may exceed the usual one.
@@ -39,17 +45,31 @@ impl Plan {
         (signal.is_sampled() && signal.interval.is_none() && !needs_all_reigns).then_some(interval)
     }
 
-    /// Returns the factor by which the shortest intervals of the observers and the runner grow at speed. They remain
-    /// at most a sixtieth of the failure timeout.
-    pub fn polling_factor(&self) -> u32 {
-        let by_timeout = |timeout: Nanos| u32::try_from(timeout.0 / MIN_TIMEOUT.0).unwrap_or(u32::MAX);
-        self.observed_pacing()
-            .map_or(1, |pacing| by_timeout(pacing.timeout).min(pacing.top / 2).clamp(1, 10))
+    /// Returns the failure timeout, if it is long and the run skips idle time.
+    fn skipped_timeout(&self) -> Option<Nanos> {
+        self.long_timeout().filter(|_| self.skips_time())
     }
 
-    /// Returns the factor by which observers and witnesses wait longer for a server, whose work does not get faster.
-    pub fn patience(&self) -> u32 {
-        self.observed_pacing()
-            .map_or(1, |pacing| pacing.top.div_ceil(PATIENT_SPEED))
+    /// Returns the time to which the gap between two requests may grow while a proof needs the answers. It is zero at
+    /// real speed, where a request costs no jump.
+    pub fn longest_gap(&self) -> Nanos {
+        Nanos(self.skipped_timeout().unwrap_or_default().0 / 60)
+    }
+
+    /// Returns the factor by which the runner asks the observers less often than usual. A survey gets its lines
+    /// without a request.
+    pub fn request_factor(&self) -> u32 {
+        match self.skips_time() && self.deploy.judged_signal().is_some_and(|signal| signal.survey) {
+            true => SURVEY_FACTOR,
+            false => self.polling_factor(),
+        }
+    }
+
+    /// Returns the factor by which the shortest intervals of the observers and the runner grow while time is
+    /// skipped. They remain at most a sixtieth of the failure timeout.
+    pub fn polling_factor(&self) -> u32 {
+        let by_timeout = |timeout: Nanos| u32::try_from(timeout.0 / MIN_TIMEOUT.0).unwrap_or(u32::MAX);
+        self.skipped_timeout()
+            .map_or(1, |timeout| by_timeout(timeout).clamp(1, 10))
     }
 }

@@ -83,8 +83,8 @@ pub struct Written {
     /// Numbers of the episodes whose faults end [after a clean takeover](scenarios.md#waits). Default: none.
     #[serde(skip_serializing_if = "is_default")]
     pub end_early: Option<Vec<u32>>,
-    /// Factor from 1 to 100 by which [time runs faster](../guides/speed.md), or `"auto"` (`--speed`). Default: `"auto"`
-    /// in a search; otherwise `1`.
+    /// Highest mean speed of a run that [skips idle time](../guides/speed.md): 1 to 100, or `"auto"` (`--speed`).
+    /// Default: `"auto"` in `init`, `test`, `search`, `shrink` and `bisect`; otherwise `1`.
     #[serde(skip_serializing_if = "is_default")]
     pub speed: Option<Speed>,
     /// Time of the faults phase until which the run has real speed. Default: `speed` applies from the start.

@@ -88,7 +88,7 @@ impl Placement {
         self.has_containers_of_user() || self == Placement::AttachedMachines
     }
 
-    /// Returns `true` if the run starts all programs on this machine, so that their time can run faster.
+    /// Returns `true` if the run starts all programs on this machine, so that their time can jump.
     pub fn allows_speed(self) -> bool {
         matches!(
             self,

@@ -7,7 +7,7 @@ use crate::plans::{fault_inputs, run_mounts};
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::plan::Placement;
 use splitbrain_core::secrets::Secrets;
-use splitbrain_core::speed::Pacing;
+use splitbrain_core::speed::{Pacing, Speed};
 use splitbrain_core::system::Requirements;
 use splitbrain_core::{Environment, FaultKind, Header, HostRole, Name, Nanos, Plan};
 use splitbrain_fleet::IsSignal;
@@ -56,11 +56,10 @@ impl RunStartInput<'_> {
     fn pacing(&self) -> Option<Pacing> {
         let plan = self.plan;
         let timeout = self.header.failure_timeout();
-        let speed = plan.speed.filter(|_| plan.shape().gains_by_speed());
-        speed
-            .and_then(|speed| speed.pacing(timeout))
-            .filter(|pacing| plan.placement().allows_speed() || !pacing.is_auto)
-            .or(plan.deploy.schedule.as_ref().map(|_| Pacing::real(timeout)))
+        let is_possible = |speed: &Speed| *speed != Speed::Auto || plan.placement().allows_speed();
+        let speed = plan.speed.filter(is_possible).unwrap_or(Speed::REAL);
+        let start = None;
+        (speed != Speed::REAL || plan.deploy.schedule.is_some()).then_some(Pacing { speed, timeout, start })
     }
 
     /// Returns the hosts of the judged election, if the plan asks for their writes or their steps.
@@ -139,10 +138,12 @@ impl RunStartInput<'_> {
                 .process_specs(plan, self.header.seed, hosts.cluster_layout());
             fault_inputs::with_point_calls(plan, specs)
         };
+        let servers = self.header.hosts.iter().filter(|host| !host.accepts_operations);
         let options = StartOptions {
             log_patterns: fault_inputs::fault_trigger_log_patterns(self.plan, self.system)
                 .map_err(Error::usage_error)?,
             upgraded: self.upgraded_plan().as_ref().map(processes).unwrap_or_default(),
+            servers: servers.map(|host| host.name).collect(),
         };
         let mut processes = processes(self.plan);
         let mut taps = Taps {
@@ -251,7 +252,12 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Error> {
         seed: launch.header.seed,
         pcap: launch.pcap,
         isolation: launch.plan.hosts.isolation,
-        mounts: [local_mounts(launch.plan, &requirements)?, launch.create_run_mounts()?].concat(),
+        mounts: [
+            local_mounts(launch.plan, &requirements)?,
+            launch.create_run_mounts()?,
+            run_mounts::templates(launch.plan).into_iter().collect(),
+        ]
+        .concat(),
         clock: launch.plan.hosts.clock,
         write_back: launch.plan.hosts.write_back,
         use_fault_disks: launch.needs_fuse_disks(),
@@ -436,6 +442,7 @@ fn remote_config(launch: &RunStartInput, requirements: &Requirements) -> Result<
         seed: launch.header.seed,
         settings,
         use_fault_disks: launch.needs_fuse_disks(),
+        skips_time: launch.pacing().is_some(),
         fault_bypass: launch.bypass,
     })
 }

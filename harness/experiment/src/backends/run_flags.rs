@@ -189,8 +189,8 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         "speed",
         SingleValue("N|auto"),
         |keys, text| parse(text, &mut keys.speed),
-        "Run time N times faster on all hosts, in local, docker and compose; auto selects N from the failure timeout \
-         and the load. `test` and `search` confirm findings at real speed [default: auto in these, otherwise 1]",
+        "Skip idle time on all hosts, in local, docker and compose. N limits the mean speed, and 1 keeps the real time \
+         [default: auto in init, test, search, shrink and bisect, otherwise 1]",
     ),
 ];
 

@@ -64,10 +64,10 @@ pub enum Progress<'a> {
         runs: usize,
         /// Expected duration, without the repetitions of findings.
         time: Nanos,
-        /// Highest speed of the runs.
-        speed: u32,
+        /// Whether the runs skip idle time.
+        skips: bool,
     },
-    /// A finding does not count yet, because its run was fast, was on an overloaded machine, or has not ended.
+    /// A finding does not count yet, because its run was on an overloaded machine, or has not ended.
     #[non_exhaustive]
     Unconfirmed {
         /// Row of the run. It is empty if the run has none, or several.
@@ -76,12 +76,6 @@ pub enum Progress<'a> {
         finding: &'a Finding,
         /// Headlines of its causes.
         causes: &'a [String],
-    },
-    /// A search repeats at real speed what a faster run has shown.
-    #[non_exhaustive]
-    Confirming {
-        /// The anomaly.
-        kind: &'a FindingKind,
     },
     /// A run of a scenario has ended.
     #[non_exhaustive]
@@ -233,8 +227,8 @@ pub enum Progress<'a> {
     Scored {
         /// Number of rows with a result.
         done: usize,
-        /// Number of rows that wait for a confirmation.
-        unconfirmed: usize,
+        /// The time that the programs have seen in the runs that have ended.
+        seen: Nanos,
         /// The rows whose runs are active.
         active: &'a [&'a str],
         /// Number of rows that apply.

@@ -5,7 +5,6 @@ mod inquiry;
 mod outside;
 mod plan;
 mod runs;
-mod speed;
 mod text;
 mod verdict;
 

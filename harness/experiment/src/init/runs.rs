@@ -1,7 +1,6 @@
 //! Executes the runs of one discovery.
 use super::inquiry::question::Question;
 use super::inquiry::{Finding, Inquiry, Member, Setting, Step, TickSurvey, Told};
-use super::speed::{ShortestLease, is_automatic};
 use super::{outside, plan};
 use crate::error::Error;
 use crate::harness::Harness;
@@ -11,6 +10,7 @@ use crate::plans::compose_plan;
 use crate::runs::judge::Run;
 use crate::runs::run::{Experiment, RunOptions};
 use crate::runs::steering::{Order, Orders};
+use splitbrain_analysis::speed::SpeedLog;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::fault::Target;
 use splitbrain_core::plan::Faults;
@@ -18,11 +18,11 @@ use splitbrain_core::plan::Placement;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::speed::Speed;
 use splitbrain_core::{Body, Event, FaultKind, HostSpec, Nanos, Plan, Validity};
-use splitbrain_host::load::is_crowded;
+use splitbrain_host::linux::threads::Crew;
 use splitbrain_runner::RunOutcome;
 use splitbrain_runner::run_store::write_private;
 use splitbrain_systems::definitions::probe;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
@@ -36,6 +36,8 @@ const PATIENCE: Nanos = Nanos::secs(45);
 const SHORT_LEASE: Nanos = Nanos::secs(15);
 /// Shortest time between two evaluations of the survey.
 const EVALUATION_GAP: Duration = Duration::from_millis(150);
+/// Shortest real time between two lines that say what the survey waits for.
+const REMINDER_GAP: Duration = Duration::from_secs(5);
 /// Time for which the clients of a database write without a fault.
 const CLIENT_TIME: Nanos = Nanos::secs(3);
 
@@ -53,6 +55,8 @@ pub(super) struct Runs<'a> {
     pub recorded: Vec<Event>,
     /// Whether the last survey has failed because a replica has finished its work.
     pub has_finished_replica: bool,
+    /// Why the last survey could not skip time.
+    obstacle: Option<String>,
     dirs: Vec<PathBuf>,
 }
 
@@ -102,6 +106,7 @@ fn check_ending(run: &Run) -> Result<(), Error> {
 /// Evaluates the events of a survey as they arrive, until the inquiry or the run ends.
 fn reason(mut inquiry: Inquiry, events: &Receiver<Event>, steps: &Sender<Step>) -> Inquiry {
     let mut next = Instant::now();
+    let mut said = Instant::now();
     while let Ok(first) = events.recv() {
         std::iter::once(first)
             .chain(events.try_iter())
@@ -111,6 +116,11 @@ fn reason(mut inquiry: Inquiry, events: &Receiver<Event>, steps: &Sender<Step>) 
             continue;
         }
         for step in inquiry.advance() {
+            // The inquiry repeats what it waits for by the time of the hosts.
+            if matches!(&step, Step::Say(text) if text.contains("waiting for")) && said.elapsed() < REMINDER_GAP {
+                continue;
+            }
+            said = Instant::now();
             if step == Step::Finish || steps.send(step).is_err() {
                 return inquiry;
             }
@@ -151,6 +161,7 @@ impl<'a> Runs<'a> {
             outside: BTreeSet::new(),
             recorded: Vec::new(),
             has_finished_replica: false,
+            obstacle: None,
             dirs: Vec::new(),
         })
     }
@@ -181,39 +192,27 @@ impl<'a> Runs<'a> {
             .collect())
     }
 
-    /// Executes the survey, faster if the leases are long. A bug or a lack of signals counts only at real speed.
+    /// Executes the survey. It is repeated at real speed if the programs cannot run under the tracer.
     pub fn survey(&mut self) -> Result<Vec<Finding>, Error> {
         if self.surveyed.deploy.schedule.is_some() {
             return self.survey_ticks();
         }
-        let harness = self.harness;
-        let written = self.surveyed.speed;
-        if !is_automatic(written) || !self.surveyed.placement().allows_speed() || is_crowded() {
-            return self.survey_at(written.filter(|_| !is_automatic(written)), None);
-        }
-        let faster = Cell::new(None);
-        let findings = self.survey_at(None, Some(&faster))?;
-        let Some(speed) = faster.get() else { return Ok(findings) };
-        harness.report(Progress::Discovering(&format!(
-            "the leases are long: starting again, {speed} times faster"
-        )));
-        let is_clear = |all: &[Finding]| {
-            all.iter().any(|finding| !finding.proven.is_empty()) && all.iter().all(|finding| finding.bug.is_none())
-        };
-        match self.survey_at(Some(Speed::Fixed(speed)), None) {
-            Ok(findings) if is_clear(&findings) => Ok(findings),
-            Err(error) if harness.cancellation.was_interrupted() => Err(error),
-            _ => {
-                harness.report(Progress::Discovering("this result needs a repetition at real speed"));
-                self.survey_at(None, None)
+        let findings = self.survey_at(self.surveyed.speed.unwrap_or(Speed::Auto));
+        match self.obstacle.take().filter(|_| findings.is_err()) {
+            Some(why) if !self.harness.cancellation.was_interrupted() => {
+                let why = &why;
+                self.harness.report(Progress::Narrowed { dropped: "speed", why });
+                self.survey_at(Speed::REAL)
             }
+            _ => findings,
         }
     }
 
     /// Watches some ticks of the schedule, without faults.
     fn survey_ticks(&mut self) -> Result<Vec<Finding>, Error> {
         let harness = self.harness;
-        let experiment = harness.prepare(&self.surveyed.at_speed(Speed::REAL, None), RunOptions::default())?;
+        let paced = self.surveyed.at_speed(self.surveyed.speed.unwrap_or(Speed::Auto));
+        let experiment = harness.prepare(&paced, RunOptions::default())?;
         let members = self.members(&experiment.header().hosts)?;
         let survey = RefCell::new(TickSurvey::default());
         harness.report(Progress::Discovering(
@@ -225,15 +224,12 @@ impl<'a> Runs<'a> {
         Ok(vec![survey.into_inner().finding(&members, &self.told)])
     }
 
-    /// Starts the hosts once, and injects the faults that the inquiry asks for. If a higher speed pays, the run sets
-    /// `faster` and ends instead.
-    fn survey_at(&mut self, speed: Option<Speed>, faster: Option<&Cell<Option<u32>>>) -> Result<Vec<Finding>, Error> {
+    /// Starts the hosts once, and injects the faults that the inquiry asks for.
+    fn survey_at(&mut self, speed: Speed) -> Result<Vec<Finding>, Error> {
         let plan = &self.surveyed;
-        let paced = plan.at_speed(speed.unwrap_or(Speed::REAL), None);
+        let paced = plan.at_speed(speed);
         let harness = self.harness;
         let orders = Orders::default();
-        let began = Instant::now();
-        let lease = Cell::new(faster.map(|_| ShortestLease::default()));
         let mut experiment = harness.prepare(&paced, RunOptions::default())?;
         experiment.orders = Some(orders.clone());
         let hosts = &experiment.header().hosts;
@@ -252,26 +248,21 @@ impl<'a> Runs<'a> {
         let (events, received) = channel();
         let (steps, taken) = channel();
         // An evaluation of many different lines can take longer than the hosts wait for the run.
-        let reasoning = std::thread::spawn(move || reason(inquiry, &received, &steps));
+        // Time does not jump while this thread runs.
+        let crew = Crew::own();
+        let reasoning = std::thread::spawn(move || crew.employ(|| reason(inquiry, &received, &steps)));
         let lasting = self.patience * 10;
-        // The result of a faster run may need a repetition, which has other choices.
-        let show = Some(self.show).filter(|_| speed.is_none() || speed == plan.speed);
+        let show = self.show;
         let watch = move |event: &Event| {
             let _ = events.send(event.clone());
-            lease.set(lease.get().map(|lease| lease.after(event)));
             loop {
                 match taken.try_recv() {
                     Ok(Step::Say(text)) => harness.report(Progress::Discovering(&text)),
                     Ok(Step::Inject(kind, host)) => {
-                        let speed = lease.take().and_then(|lease| lease.speed(began.elapsed().into()));
-                        if let Some(faster) = faster.filter(|_| speed.is_some()) {
-                            faster.set(speed);
-                            return true;
-                        }
                         let fault = ScheduledFault::new(kind, Nanos::ZERO, lasting).with_target(Target::Host(host));
                         orders.give(Order::Inject(Box::new(fault)));
                     }
-                    Ok(Step::Show(question)) => show.map_or((), |show| show(*question)),
+                    Ok(Step::Show(question)) => show(*question),
                     Ok(Step::Heal) => orders.give(Order::Heal),
                     // The channel closes when the inquiry has finished.
                     Ok(Step::Finish) | Err(TryRecvError::Disconnected) => return true,
@@ -291,6 +282,7 @@ impl<'a> Runs<'a> {
         // The plan does not depend on this file.
         let _ = write_private(&harness.store.join(EVIDENCE_FILE), inquiry.evidence());
         self.has_finished_replica = run.has_finished_replica();
+        self.obstacle = SpeedLog::of(&run.history.events).obstacle;
         check_ending(&run)?;
         if !self.surveyed.placement().is_attached() {
             self.recorded = run.history.events;

@@ -150,7 +150,7 @@ impl Discovery {
         }
         let total = plan.time_limit + self.finding.start + plan.deploy.failure_timeout.unwrap_or_default();
         format!(
-            "`splitbrain run` takes about {} at real speed; `splitbrain test` can make time run faster.",
+            "`splitbrain run` takes about {} at real speed; `splitbrain test` skips the idle time.",
             format_exact(Nanos::secs(total.0.div_ceil(Nanos::secs(10).0) * 10))
         )
     }

@@ -1,7 +1,8 @@
-//! Mounts that each run creates for itself: the folders of the key `shared`, and the namespace of an operator.
-use splitbrain_core::Plan;
+//! Mounts that each run creates for itself: the folders of the key `shared`, and the namespace of an operator. The
+//! runs of a series also share the templates of their servers.
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::plan::Placement;
+use splitbrain_core::{FaultKind, Plan};
 use splitbrain_host::isolation::Mount;
 use splitbrain_runner::run_store::HOSTS_FOLDER;
 use std::fs::{self, Permissions};
@@ -15,6 +16,18 @@ const RESERVED: [&str; 10] = [
 ];
 /// Unless the program names one, controller-runtime reads the namespace of its Lease here, and fails without the file.
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
+
+/// Variable with which a series gives its runs the folder for the templates.
+pub const TEMPLATES_VARIABLE: &str = "SPLITBRAIN_TEMPLATES";
+
+/// A copy is not synced, so a run with a disk fault gets no template.
+pub fn templates(plan: &Plan) -> Option<Mount> {
+    let may_copy = has_mounts(plan) && !plan.fault_kinds().contains(&FaultKind::Disk);
+    Some(Mount {
+        source: std::env::var_os(TEMPLATES_VARIABLE).filter(|_| may_copy)?.into(),
+        ..Mount::writable(splitbrain_systems::data_template::FOLDER)
+    })
+}
 
 fn has_mounts(plan: &Plan) -> bool {
     plan.placement().shares_folders()

@@ -154,23 +154,9 @@ impl Run {
         splitbrain_report::run_summary(&self.history.header, &self.verdicts)
     }
 
-    /// Says at which speed the run has passed, or why it had real speed although its plan asks for more.
+    /// Says how much time the run has skipped, or why it could not.
     pub fn speed_note(&self) -> Option<String> {
-        let speed = SpeedLog::of(&self.history.events);
-        let has_findings = self.verdicts.iter().any(|verdict| !verdict.anomalies.is_empty());
-        let advice = if has_findings {
-            ": repeat a finding with --speed 1 before you trust it"
-        } else {
-            ""
-        };
-        match (&speed.obstacle, speed.real_until) {
-            (Some(why), _) => Some(format!(
-                "the run has real speed, because {}",
-                splitbrain_core::escape::escape_lines(why)
-            )),
-            (None, Some(_)) => Some(format!("time ran {:.1} times faster{advice}", speed.mean())),
-            (None, None) => None,
-        }
+        splitbrain_report::speed_note(&SpeedLog::of(&self.history.events))
     }
 
     /// Returns the worst verdict of all checkers.

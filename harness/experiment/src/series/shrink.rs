@@ -104,7 +104,7 @@ impl Harness {
         crate::runs::replay::restore_recorded_faults(&mut plan, path)?;
         let mut plan = self.prepare_series(&plan, false)?;
         _ = plan.seed.get_or_insert_with(run::random_seed);
-        let runs = RunExecutor::new(self, &plan, options.jobs, &Default::default())?;
+        let runs = RunExecutor::new(self, &plan, options.jobs, &Default::default())?.skipping();
         let select = |observation: &Observation| {
             let mut kinds = observation.findings.iter().map(|finding| finding.kind.clone());
             kinds.find(|kind| options.checker.as_ref().is_none_or(|checker| kind.checker == *checker))

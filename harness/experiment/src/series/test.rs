@@ -1,13 +1,13 @@
 //! Tests a system: executes its scorecard, and nothing else.
-use super::common::options::{SearchGoal, SeriesOptions};
+use super::common::options::SeriesOptions;
 use super::common::preparation::Series;
 use super::common::summary::ScoredSearch;
+use super::scorecard::ScorecardOptions;
 use super::scorecard::conclusion::Conclusion;
 use super::scorecard::scoring::Scoring;
-use super::scorecard::{Depth, ScorecardOptions};
 use crate::error::Error;
 use crate::harness::Harness;
-use splitbrain_core::{Plan, Severity};
+use splitbrain_core::Plan;
 
 /// Settings of [`Harness::test`].
 #[derive(Default)]
@@ -18,15 +18,6 @@ pub struct TestOptions {
     pub series: SeriesOptions,
     /// Whether the test ends if the run without faults would hide the results of the other rows.
     pub ends_if_void: bool,
-}
-
-impl TestOptions {
-    /// Only a scorecard that has failed can do without the proofs of its hazards. A baseline can excuse its violations.
-    fn needs_hazards(&self) -> bool {
-        !matches!(self.series.first, None | Some(SearchGoal::Failure))
-            || self.series.fail_on.min_severity() == Severity::Hazard
-            || !self.scorecard.baseline.is_empty()
-    }
 }
 
 impl Harness {
@@ -42,8 +33,8 @@ impl Harness {
             ..plan.clone()
         };
         let mut series = Series::prepare(self, &written, options.series.clone())?;
-        let mut hosts = series.hosts(options.needs_hazards())?;
-        let mut scoring = Scoring::new(&series, &hosts, &options.scorecard, Depth::Quick)?;
+        let mut hosts = series.hosts()?;
+        let mut scoring = Scoring::new(&series, &hosts, &options.scorecard)?;
         scoring.card.ends_if_void = options.ends_if_void;
         scoring.announce(&hosts, &series.runs);
         series.announce_end(&hosts, None);

@@ -14,7 +14,6 @@ mod program;
 mod properties;
 mod run;
 mod server;
-mod stalls;
 mod truth;
 mod world;
 

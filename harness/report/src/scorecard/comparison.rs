@@ -29,6 +29,8 @@ struct CauseChange {
     /// Number of its rows in each scorecard.
     a: usize,
     b: usize,
+    /// Fewest runs that one of its earlier rows has in the second scorecard.
+    runs: u32,
 }
 
 #[derive(Debug, Serialize)]
@@ -47,9 +49,12 @@ pub struct Comparison {
     unchanged: usize,
 }
 
+fn same_row<'a>(card: &'a Scorecard, row: &Row) -> Option<&'a Row> {
+    card.rows.iter().find(|other| other.scenario == row.scenario)
+}
+
 fn result_in(card: &Scorecard, row: &Row) -> RowResult {
-    let same = card.rows.iter().find(|other| other.scenario == row.scenario);
-    same.map_or(RowResult::NotRun, |row| row.result)
+    same_row(card, row).map_or(RowResult::NotRun, |row| row.result)
 }
 
 fn fate(cause: &Diagnosis, a: &Scorecard, b: &Scorecard) -> Fate {
@@ -89,6 +94,11 @@ pub fn compare(a: &Scorecard, b: &Scorecard) -> Comparison {
             },
             a: before,
             b: after,
+            runs: a
+                .rows_of(cause)
+                .map(|row| same_row(b, row).map_or(0, |row| row.runs))
+                .min()
+                .unwrap_or(0),
         }
     };
     let new = b.causes.iter().filter(|cause| rows_in(a, &cause.name) == 0);
@@ -119,7 +129,14 @@ impl Comparison {
                     "not named again, but some of its rows still have a finding".into(),
                 ),
                 Fate::NotTested => ("open", "not all of its rows have a new result".into()),
-                Fate::Gone => ("gone", format!("before {}", rows(cause.a))),
+                Fate::Gone => (
+                    "gone",
+                    format!(
+                        "before {}; not seen in {} of each",
+                        rows(cause.a),
+                        plural(cause.runs.into(), "run", "runs")
+                    ),
+                ),
             };
             truncate_text(&format!("{word}: {} {} ({note})", cause.kind.label(), cause.name), 300)
         };
@@ -153,6 +170,7 @@ mod tests {
         let row = |(scenario, result): &(&str, RowResult)| Row {
             scenario: scenario.to_string(),
             result: *result,
+            runs: 5,
             ..Row::default()
         };
         let cause = |(name, rows): &(&str, &[&str])| Diagnosis {
@@ -182,7 +200,7 @@ mod tests {
         let after = [("a", Survived), ("b", Violation), ("d", Violation), ("e", Hazard)];
         let after = card(&after, &[("same", &["d"]), ("other", &["e"])]);
         let expected = [
-            "gone: cause fixed (before 1 row)",
+            "gone: cause fixed (before 1 row; not seen in 5 runs of each)",
             "open: cause hidden (not named again, but some of its rows still have a finding)",
             "open: cause skipped (not all of its rows have a new result)",
             "remains: cause same (1 row, before 1)",

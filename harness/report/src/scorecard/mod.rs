@@ -46,6 +46,12 @@ pub struct Scorecard {
     pub ended_early: Option<String>,
     /// Seconds from the start of the search to the end of the last run of a scenario.
     pub seconds: f64,
+    /// Seconds that the programs have seen in all runs, if these have skipped idle time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub program_seconds: Option<f64>,
+    /// What has kept the time of a run from jumping.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub busy: Option<String>,
     /// Coverage of the product of who, fault, duration and load, if the search went on after the scenarios.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub combinations: Option<Covered>,
@@ -112,7 +118,7 @@ pub struct Row {
     pub incident: String,
     /// Worst result of the runs that have a verdict.
     pub result: RowResult,
-    /// What an unknown row has shown at speed or on an overloaded machine, if no repetition has decided.
+    /// What an unknown row has shown on an overloaded machine, if no repetition has decided.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unconfirmed: Option<RowResult>,
     /// Title of the first finding, or the reason for the result.
@@ -138,6 +144,9 @@ pub struct Row {
     pub anomalies: Vec<String>,
     /// Number of runs.
     pub runs: u32,
+    /// Number of these runs that had a finding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hits: Option<u32>,
     /// Longest failover of each run that had one, in seconds.
     pub failovers: Vec<f64>,
     /// Longest time without an acknowledged write or without a job in each run, in seconds.
@@ -151,7 +160,7 @@ pub struct Row {
     /// Shortest time from the last work of an old leader to the end of its lease, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub margin: Option<f64>,
-    /// Mean speed of the last run, if the scorecard has let time run faster.
+    /// Mean speed of the last run, if the scorecard has skipped idle time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub speed: Option<u32>,
     /// Real seconds of all runs.
@@ -202,6 +211,21 @@ impl Row {
         });
         let doubt = self.unconfirmed.map_or("", |_| "unconfirmed ");
         format!("{doubt}{}{change}", self.seen().name())
+    }
+
+    /// Returns the number of runs in which a finding as frequent as that of the row shows with 95 % probability.
+    ///
+    /// Few runs say little about the frequency, so each one counts as far as it fits them (Laplace's rule of
+    /// succession). A finding in one of one runs thus needs five.
+    pub fn runs_to_clear(&self) -> u32 {
+        let runs = f64::from(self.runs.max(1));
+        let misses = runs - f64::from(self.hits.unwrap_or(1)).clamp(1.0, runs);
+        let mut unseen = 1.0;
+        let is_enough = |clean: &u32| {
+            unseen *= (misses + f64::from(*clean)) / (runs + 1.0 + f64::from(*clean));
+            unseen <= 0.05
+        };
+        (1..).find(is_enough).expect("the probability tends to zero")
     }
 
     /// Returns the result that the row would have if its unconfirmed finding counted.
@@ -380,7 +404,20 @@ impl Scorecard {
         let slower = count(&|row| row.change == Some(Change::Slower));
         parts.extend((slower > 0).then(|| format!("{slower} slower than the baseline")));
         let all = plural(count(&|_| true) as u64, "scenario", "scenarios");
-        let mut summary = format!("{all} in {:.0} s: {}", self.seconds, parts.join(", "));
+        let seen = self
+            .program_seconds
+            .map(|seconds| format!(" ({:.0} min for the programs)", (seconds / 60.0).ceil()));
+        let mut summary = format!(
+            "{all} in {:.0} s{}: {}",
+            self.seconds,
+            seen.unwrap_or_default(),
+            parts.join(", ")
+        );
+        summary.extend(
+            self.busy
+                .iter()
+                .map(|why| format!("; {} kept time from jumping", show_hidden_chars(why))),
+        );
         if count(&|row| row.is_fault_free && row.result > Survived) > 0 {
             summary += "; a finding needs no fault";
         }
@@ -541,6 +578,19 @@ impl Scorecard {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rare_finding_needs_more_clean_runs() {
+        let needed = |(hits, runs)| {
+            Row {
+                hits,
+                runs,
+                ..Row::default()
+            }
+            .runs_to_clear()
+        };
+        assert_eq!([(None, 1), (Some(3), 3), (Some(1), 2)].map(needed), [5, 3, 9]);
+    }
 
     #[test]
     fn each_format_has_each_row_and_keeps_hostile_text_as_text() {

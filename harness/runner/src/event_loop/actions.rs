@@ -5,7 +5,6 @@
 //!
 //! Caveat: if a rule is removed and restored between two verifications, the change is not detected.
 use super::Loop;
-use super::pace::Pace;
 use super::reconfiguration::PendingStep;
 use crate::run_state::{ActionPurpose, PendingAction};
 use splitbrain_core::event::{FaultStep, RunPhase};
@@ -77,7 +76,7 @@ impl Loop<'_> {
             && self.state.actions.is_empty()
             && self.failure.is_none()
         {
-            *due = now + VERIFY_INTERVAL * self.pace.as_ref().map_or(1, Pace::speed);
+            *due = now + VERIFY_INTERVAL;
             let injection = injection.clone();
             self.act(injection, ActionPurpose::Verify);
         }

@@ -1,6 +1,5 @@
 //! Decides when each phase of a run ends.
 use super::Loop;
-use super::pace::Pace;
 use splitbrain_core::Nanos;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::machines::UNREACHABLE;
@@ -28,12 +27,11 @@ impl Loop<'_> {
     }
 
     fn heal_timeout(&self) -> Nanos {
-        let speed = self.pace.as_ref().map_or(1, Pace::speed);
         let is_acting = !self.state.actions.is_empty();
         self.input
             .limits
             .heal_timeout
-            .max(ACTION_PATIENCE * speed * u64::from(is_acting))
+            .max(ACTION_PATIENCE * u64::from(is_acting))
     }
 
     fn is_finished(&self) -> bool {
@@ -107,7 +105,6 @@ impl Loop<'_> {
             .phase_extender
             .as_mut()
             .is_some_and(|phase_extender| phase_extender.prolongs_phase(now));
-        self.is_prolonged |= self.pace.as_mut().is_some_and(|pace| pace.prolongs_setup(now));
         self.is_prolonged |= self
             .revocations
             .as_mut()

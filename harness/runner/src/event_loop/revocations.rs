@@ -57,7 +57,7 @@ impl Revocations {
             keys,
             waits_since: None,
             is_ready: false,
-            timeout: TIMEOUT * u64::from(plan.patience()),
+            timeout: TIMEOUT,
             next_attempt: Nanos::ZERO,
             steps: VecDeque::new(),
         })

@@ -7,7 +7,7 @@
 //! verdict and no figure.
 //!
 //! Each turn takes a failure timeout. A scenario therefore kills its [`Bystanders`] together with the first leader.
-use super::{Loop, MAX_WAIT};
+use super::{Loop, MIN_STALL};
 use splitbrain_core::{
     Action, Body, Event, FaultKind, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, Plan, Process, UnsolicitedEvent,
     UnsyncedWrites, WorldEvent,
@@ -74,7 +74,7 @@ impl Loop<'_> {
         let mut since = self.input.world.now();
         while (self.input.stop_reason)().is_none() {
             let now = self.input.world.now();
-            self.advance_pace(now, None);
+            let skipped = self.input.world.skipped();
             for host in leaders.drain(..) {
                 if waiting.remove(&host) {
                     results.push((host, now - since, true));
@@ -93,7 +93,9 @@ impl Loop<'_> {
                 results.extend(waiting.iter().filter(|_| has_led).map(|host| (*host, limit, false)));
                 break;
             }
-            match self.input.world.poll(now + MAX_WAIT).map(|(_, event)| event) {
+            let until = now + self.max_wait();
+            self.prepare_wait(now, until);
+            match self.input.world.poll(until).map(|(_, event)| event) {
                 Some(WorldEvent::EventReported {
                     host,
                     what: UnsolicitedEvent::Elected { .. },
@@ -108,7 +110,7 @@ impl Loop<'_> {
                 _ => {}
             }
             // After a stall of the control process, an election may still be unread.
-            if self.input.world.now() > now + self.min_stall() {
+            if self.input.world.now() > now + MIN_STALL + (self.input.world.skipped() - skipped) {
                 since = self.input.world.now();
             }
         }

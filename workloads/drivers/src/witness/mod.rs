@@ -157,8 +157,6 @@ pub struct Witness {
     last_change: Instant,
     /// Longest time between two reports about a lock. With `None`, the witness always looks closely.
     pub heartbeat: Option<Duration>,
-    /// Factor for the times in which the server must answer.
-    pub patience: u32,
     /// Whether the witness says who else wants a lock. With a lock for each job, these are many events.
     pub reports_demands: bool,
     /// Becomes `true` when the witness has ended a lock.
@@ -185,7 +183,6 @@ impl Witness {
             last_report: None,
             last_change: Instant::now(),
             heartbeat: None,
-            patience: 1,
             reports_demands: false,
             has_revoked: Rc::default(),
         }
@@ -196,7 +193,6 @@ impl Witness {
         limit: Duration,
         request: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let limit = limit * self.patience;
         let late = || Failure::Unknown(format!("no answer within {limit:?}"));
         timeout(limit, request).await.unwrap_or_else(|_| Err(late()))
     }
@@ -343,7 +339,7 @@ impl Witness {
         }
         self.has_revoked.set(true);
         while self.lock_of(source, grant).await?.is_some() {
-            if start.elapsed() >= PATIENCE * self.patience {
+            if start.elapsed() >= PATIENCE {
                 return Err(Failure::Unknown("the server still shows it".into()));
             }
             sleep(RETRY[0]).await;

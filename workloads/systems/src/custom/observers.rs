@@ -119,7 +119,6 @@ impl Deployment<'_> {
             },
             witness: None,
             polling_factor: self.plan.polling_factor(),
-            patience: self.plan.patience(),
             quiet_sampling: self.plan.quiet_sampling().filter(|_| is_judged),
             load: deploy.load.clone().filter(|_| is_judged),
             invariants: self.invariants_of(host),

@@ -93,7 +93,6 @@ impl Deployment<'_> {
             holders,
             first_addresses: self.first_addresses(observer),
             heartbeat: self.plan.witness_heartbeat(),
-            patience: self.plan.patience(),
             reports_demands: revokes(&self.plan),
         })
     }

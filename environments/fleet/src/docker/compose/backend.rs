@@ -175,19 +175,21 @@ impl UserContainers for ComposeHosts {
         }
     }
 
-    fn pace(&self, order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
+    fn pace(&self, order: PaceOrder) -> Result<Vec<PaceReport>, String> {
         self.obstacle_to_speed.clone().map_or(Ok(()), Err)?;
-        let mut reports = Vec::new();
-        for (name, host) in &self.hosts {
-            let report = host.lock().expect("the mutex is not poisoned").pace(order);
-            reports.extend(
-                report
+        // Each order passes through the engine, so all go at once. `None` stands for the agents.
+        let receivers: Vec<_> = self.hosts.iter().map(Some).chain([None]).collect();
+        let answers = map_concurrently(&receivers, |receiver| match receiver {
+            Some((name, host)) => {
+                let report = host.lock().expect("the mutex is not poisoned").pace(&order);
+                Ok(report
                     .map_err(|error| format!("{name}: {error:#}"))?
-                    .map(|report| (*name, report)),
-            );
-        }
-        reports.extend(self.fleet.pace(order)?);
-        Ok(reports)
+                    .into_iter()
+                    .collect())
+            }
+            None => self.fleet.pace(order.clone()),
+        });
+        Ok(answers.into_iter().collect::<Result<Vec<Vec<_>>, String>>()?.concat())
     }
 
     fn exit_translator(&self) -> impl FnMut(ProcessExit) -> Option<ProcessExit> + Send + 'static {

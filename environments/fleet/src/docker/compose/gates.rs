@@ -1,4 +1,4 @@
-//! Lets the containers of a faster run wait at a gate until their pacers trace them.
+//! Lets the containers of a run that skips time wait at a gate until their pacers trace them.
 //!
 //! The [gate](splitbrain_host::clock::pace::gate) is the entry point of each host. Compose starts a service only when
 //! its dependencies are healthy, so the visitors must start while `up` runs.
@@ -21,7 +21,7 @@ pub(super) const FILE: &str = "gate";
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Why the time of a project cannot run faster. The project can still start without gates.
+/// Why the time of a project cannot jump. The project can still start without gates.
 #[derive(Debug, thiserror::Error)]
 #[error("{0:#}")]
 pub(super) struct Obstacle(pub anyhow::Error);
@@ -91,7 +91,7 @@ impl Gatekeeper {
     /// Opens the gate if the container waits at it.
     pub fn open(&mut self, run: &ContainerRun) -> Result<()> {
         self.clocks
-            .take_if(|clocks| clocks.pace(run, PaceOrder::Report).is_err());
+            .take_if(|clocks| clocks.pace(run, &PaceOrder::Report).is_err());
         if self.clocks.is_none() && self.visitor.has_running_container(run)? {
             self.visitor.start(run)?;
             let log = std::fs::File::options().write(true).open("/dev/null")?;

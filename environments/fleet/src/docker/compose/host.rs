@@ -82,17 +82,17 @@ impl Host {
     }
 
     /// Passes an order to the pacer of the container. Returns `None` if the container does not run.
-    pub fn pace(&mut self, order: PaceOrder) -> Result<Option<PaceReport>> {
+    pub fn pace(&mut self, order: &PaceOrder) -> Result<Option<PaceReport>> {
         ensure!(
             self.line.is_some(),
-            "the container has started without the tracer for faster time"
+            "the container has started without the tracer for skipped time"
         );
         ensure!(
             self.companions.is_empty(),
             "it has several containers, and only one can be traced"
         );
-        if let PaceOrder::Follow(line) = order {
-            self.line = Some(line);
+        if let PaceOrder::Follow(line) | PaceOrder::Look(line) = order {
+            self.line = Some(*line);
         }
         match self
             .clocks

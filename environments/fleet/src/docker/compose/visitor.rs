@@ -94,7 +94,7 @@ impl Visitor {
     /// Lets a pacer on `line` trace the container, which waits at its gate. Returns `None` if the container has ended.
     pub fn pace(&self, run: &ContainerRun, host: Name, line: TimeLine, log: std::fs::File) -> Result<Option<Clocks>> {
         let started = self.clocks(run, host, None, log);
-        match started.and_then(|mut clocks| Ok((clocks.pace(run, PaceOrder::Follow(line))?, clocks))) {
+        match started.and_then(|mut clocks| Ok((clocks.pace(run, &PaceOrder::Follow(line))?, clocks))) {
             Ok((Ok(_), clocks)) => Ok(Some(clocks)),
             Ok((Err(why), _)) => Err(anyhow::Error::msg(why)),
             Err(error) => self.unless_ended(run, error).map(|()| None),
@@ -133,8 +133,8 @@ impl Clocks {
     }
 
     /// The outer error says that the connection has ended.
-    pub fn pace(&mut self, run: &ContainerRun, order: PaceOrder) -> Result<Result<PaceReport, String>> {
-        self.ask(run, &order)
+    pub fn pace(&mut self, run: &ContainerRun, order: &PaceOrder) -> Result<Result<PaceReport, String>> {
+        self.ask(run, order)
     }
 
     /// The engine can keep the stream open after the end of the container.

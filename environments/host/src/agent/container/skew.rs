@@ -38,7 +38,7 @@ fn serve(settings: &str) -> io::Result<()> {
             }
         };
         if let Ok(order) = serde_json::from_str(&line) {
-            println!("{}", serde_json::to_string(&executor.pace(host, order))?);
+            println!("{}", serde_json::to_string(&executor.pace(&[host], order))?);
             continue;
         }
         let command: HostCommand = serde_json::from_str(&line)?;

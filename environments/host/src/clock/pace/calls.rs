@@ -1,4 +1,4 @@
-//! Lists the system calls that depend on the speed, and builds the seccomp filter that stops them.
+//! Lists the system calls that depend on the time, and builds the seccomp filter that stops them.
 use super::gate;
 use libc::c_long;
 
@@ -7,7 +7,7 @@ const AUDIT_ARCH: u32 = 0xc000_003e;
 #[cfg(not(target_arch = "x86_64"))]
 const AUDIT_ARCH: u32 = 0xc000_00b7;
 /// Sixth argument with which the block in the vDSO reads the real time. The assembly files have this number too.
-pub(super) const REAL_TIME_MARK: u32 = 0x5342;
+const REAL_TIME_MARK: u32 = 0x5342;
 const SYS_IO_PGETEVENTS: c_long = if cfg!(target_arch = "x86_64") { 333 } else { 292 };
 const SYS_FUTEX_WAIT: c_long = 455;
 const FUTEX_LOCK_PI2: i32 = 13;
@@ -57,22 +57,13 @@ const TIMED_FUTEXES: [i32; 5] = [
     FUTEX_LOCK_PI2,
 ];
 
-/// The calls that set a timer or an option of a socket.
-const SETTINGS: &[c_long] = &[
+/// The calls that set a timer.
+const TIMERS: &[c_long] = &[
     libc::SYS_timerfd_settime,
     libc::SYS_timer_settime,
     libc::SYS_setitimer,
     #[cfg(target_arch = "x86_64")]
     libc::SYS_alarm,
-];
-
-/// The options of a socket that are times, each with its level.
-const OPTIONS: [(i32, i32); 5] = [
-    (libc::SOL_SOCKET, libc::SO_RCVTIMEO),
-    (libc::SOL_SOCKET, libc::SO_SNDTIMEO),
-    (libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT),
-    (libc::IPPROTO_TCP, libc::TCP_KEEPIDLE),
-    (libc::IPPROTO_TCP, libc::TCP_KEEPINTVL),
 ];
 
 /// The calls with which a program reads a clock without the vDSO.
@@ -152,6 +143,11 @@ impl Call {
         Some((position, unit, origin))
     }
 
+    /// Returns `true` if the call waits, and counts its timeout from its start.
+    pub(super) fn is_relative(&self) -> bool {
+        matches!(self.timeout(), Some((_, _, Origin::Now)))
+    }
+
     /// Returns the address at which the call reports its remaining time, and whether it does so only after a signal.
     pub(super) fn remainder(&self) -> Option<(u64, bool)> {
         let (position, _, origin) = self.timeout()?;
@@ -227,7 +223,7 @@ pub(super) fn filter() -> Vec<u8> {
         }
         on(number, &[body, if_timed(position, unit)].concat());
     }
-    SETTINGS.iter().for_each(|number| on(*number, &[trace]));
+    TIMERS.iter().for_each(|number| on(*number, &[trace]));
     INSPECTIONS.iter().for_each(|(number, _)| on(*number, &[trace]));
     // Only the flags with which Python and Go read a file stop a call. Redis reads its own `stat` all the time.
     for &(number, path) in OPENINGS {
@@ -235,15 +231,10 @@ pub(super) fn filter() -> Vec<u8> {
         let reads = equals(libc::O_CLOEXEC.cast_unsigned(), 0, 1);
         on(number, &[load_argument(path + 1), flags, reads, trace, allow]);
     }
-    let option = |(level, name): (i32, i32)| {
-        let level = equals(level.cast_unsigned(), 0, 3);
-        let name = equals(name.cast_unsigned(), 0, 1);
-        [load_argument(1), level, load_argument(2), name, trace]
-    };
-    on(
-        libc::SYS_setsockopt,
-        &[OPTIONS.map(option).concat(), vec![allow]].concat(),
-    );
+    let [socket, receiving, sending] = [libc::SOL_SOCKET, libc::SO_RCVTIMEO, libc::SO_SNDTIMEO].map(i32::cast_unsigned);
+    let is_timeout = [equals(receiving, 1, 0), equals(sending, 0, 1), trace, allow];
+    let is_of_socket = [load_argument(1), equals(socket, 0, 4), load_argument(2)];
+    on(libc::SYS_setsockopt, &[&is_of_socket[..], &is_timeout].concat());
     // The timeouts of a ring are in shared memory. Programs fall back to other calls, as on an older kernel.
     on(libc::SYS_io_uring_setup, &[fail(libc::ENOSYS)]);
     let opens_gate = [

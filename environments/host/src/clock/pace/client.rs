@@ -2,7 +2,7 @@
 use super::{Answer, Order, PaceOrder, PaceReport};
 use nix::errno::Errno;
 use nix::unistd::Pid;
-use splitbrain_core::Skew;
+use splitbrain_core::{Name, Skew};
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -14,7 +14,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// CAP_DAC_OVERRIDE and CAP_SYS_PTRACE.
 const CAPABILITIES: [u32; 2] = [1, 19];
 
-/// The pacer of one host. When this value is dropped, the pacer ends, and the kernel kills its processes.
+/// The pacer of a sandbox or a container. When this value is dropped, the pacer ends, and the kernel
+/// kills its processes.
 pub struct Pacer {
     socket: UnixStream,
     pid: Pid,
@@ -24,10 +25,12 @@ pub struct Pacer {
 pub struct Admission {
     socket: UnixStream,
     pacer: Pid,
+    /// The order for the pacer, up to the id of the child.
+    order: String,
 }
 
 impl Pacer {
-    /// Starts `command`, which must call [`super::main`] without arguments. The caller must reap the process.
+    /// Starts `command`, which must call [`super::main`]. The caller must reap the process.
     pub fn start(mut command: Command) -> Result<Pacer, String> {
         let mut start = || -> io::Result<Pacer> {
             let (socket, other) = UnixStream::pair()?;
@@ -40,7 +43,7 @@ impl Pacer {
             let pid = Pid::from_raw(child.id().cast_signed());
             Ok(Pacer { socket, pid })
         };
-        start().map_err(|error| format!("failed to start the tracer for faster time: {error}"))
+        start().map_err(|error| format!("failed to start the tracer for skipped time: {error}"))
     }
 
     /// Returns the id of the process.
@@ -48,39 +51,49 @@ impl Pacer {
         self.pid
     }
 
-    /// Carries out an order. For [`PaceOrder::Prove`], the pacer only reads the clocks of its processes back.
+    /// Carries out an order.
     pub fn obey(&self, order: PaceOrder) -> Result<PaceReport, String> {
         self.ask(&Order::Pace(order))
     }
 
-    /// Adds a skew to the time of all processes, also of later ones.
-    pub fn set_skew(&self, skew: Skew) -> Result<(), String> {
+    /// Returns the number of processes of a host. Fails if their clocks lack the line or the skew.
+    pub fn verify_clocks(&self, host: Name) -> Result<usize, String> {
+        Ok(self.ask(&Order::Verify(host))?.processes)
+    }
+
+    /// Adds a skew to the time of all processes of a host, also of later ones.
+    pub fn set_skew(&self, host: Name, skew: Skew) -> Result<(), String> {
         skew.check_ranges()?;
-        self.ask(&Order::Skew(skew)).map(drop)
+        self.ask(&Order::Skew(host, skew)).map(drop)
     }
 
     /// Traces a process that has one thread, and has not started its program.
-    pub fn adopt(&self, pid: Pid) -> Result<(), String> {
-        self.ask(&Order::Adopt(pid.as_raw()))?.obstacle.map_or(Ok(()), Err)
+    pub fn adopt(&self, host: Name, pid: Pid) -> Result<(), String> {
+        self.ask(&Order::Adopt(host, pid.as_raw()))?
+            .obstacle
+            .map_or(Ok(()), Err)
     }
 
     /// Returns what a child needs to be traced. No order may be sent until the child has started its program.
-    pub fn admission(&self) -> io::Result<Admission> {
+    pub fn admission(&self, host: Name) -> io::Result<Admission> {
         let socket = self.socket.try_clone()?;
         Ok(Admission {
             socket,
             pacer: self.pid,
+            order: format!("{{\"adopt\":[{},", serde_json::json!(host)),
         })
     }
 
     fn ask(&self, order: &Order) -> Answer {
         // A pacer that cannot start says why, and ends.
-        let _ = writeln!(&self.socket, "{}", serde_json::json!(order));
+        let mut request = serde_json::to_vec(order).expect("plain data always becomes JSON");
+        request.push(b'\n');
+        let _ = (&self.socket).write_all(&request);
         let mut line = Vec::new();
         read_line(&self.socket, |part| line.extend(part))
-            .map_err(|e| format!("the tracer for faster time does not answer: {e}"))?;
+            .map_err(|e| format!("the tracer for skipped time does not answer: {e}"))?;
         serde_json::from_slice(&line)
-            .map_err(|error| format!("invalid answer of the tracer for faster time: {error}"))?
+            .map_err(|error| format!("invalid answer of the tracer for skipped time: {error}"))?
     }
 }
 
@@ -107,10 +120,10 @@ impl Admission {
     pub fn wait(&self) -> io::Result<()> {
         // SAFETY: the call has no pointer arguments. It fails on a kernel without Yama, which does not need it.
         unsafe { libc::prctl(libc::PR_SET_PTRACER, self.pacer.as_raw() as libc::c_ulong, 0, 0, 0) };
-        let mut order = [b' '; 32];
-        writeln!(&mut order[..], "{{\"adopt\":{:>12}}}", std::process::id())?;
-        (&self.socket).write_all(order.trim_ascii_end())?;
-        (&self.socket).write_all(b"\n")?;
+        let mut end = [b' '; 15];
+        writeln!(&mut end[..], "{:>12}]}}", std::process::id())?;
+        (&self.socket).write_all(self.order.as_bytes())?;
+        (&self.socket).write_all(&end)?;
         let mut is_traced = None;
         read_line(&self.socket, |part| {
             _ = is_traced.get_or_insert(part.starts_with(b"{\"Ok\""))

@@ -1,30 +1,18 @@
-//! Converts between real time and the time of a run that is faster.
-use crate::clock::skew_params::{self, MONOTONIC, SkewParams, UnskewedTimes};
+//! Converts between real time and the time of a run that jumps.
+use crate::clock::skew_params::{self, SkewParams, UnskewedTimes};
 use serde::{Deserialize, Serialize};
+use splitbrain_core::Nanos;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A change to a lower speed lies this far in the future, so that no process is ahead when it gets the new line.
-const WRITE_TIME: i64 = 2_000_000;
-/// A change to a higher speed lies this far in the past, because a coarse clock lags by up to one tick.
-const TICK: i64 = 10_000_000;
+static FIRST_LEAD: OnceLock<i64> = OnceLock::new();
+static SKIPPED: AtomicU64 = AtomicU64::new(0);
 
-/// The time of a run as a function of the machine's monotonic clock. The default is the real time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The time of a run between two jumps. The default is the real time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeLine {
-    /// Real time of the last change, in nanoseconds.
-    at: i64,
-    /// Nanoseconds by which all clocks were ahead at this time.
-    lead: i64,
-    speed: u32,
-}
-
-impl Default for TimeLine {
-    fn default() -> TimeLine {
-        TimeLine {
-            at: 0,
-            lead: 0,
-            speed: 1,
-        }
-    }
+    /// Nanoseconds by which all clocks are ahead.
+    pub lead: i64,
 }
 
 /// Returns the machine's monotonic clock in nanoseconds.
@@ -32,57 +20,36 @@ pub fn real_now() -> i64 {
     skew_params::read(libc::CLOCK_MONOTONIC)
 }
 
+/// Returns the time that the hosts of this process have skipped. Its own threads keep the real time.
+pub fn skipped_here() -> Nanos {
+    Nanos(SKIPPED.load(Ordering::Relaxed))
+}
+
 impl TimeLine {
-    /// Returns the factor by which time runs faster.
-    pub fn speed(&self) -> u32 {
-        self.speed
-    }
-
-    /// Returns the nanoseconds by which the clocks are ahead at a real time.
-    pub fn lead_at(&self, real: i64) -> i64 {
-        self.lead + (real - self.at) * (i64::from(self.speed) - 1)
-    }
-
-    /// Returns what the monotonic clock shows at a real time.
-    pub fn time_at(&self, real: i64) -> i64 {
-        real + self.lead_at(real)
-    }
-
-    /// Returns the real nanoseconds from the real time `now` until the monotonic clock shows `time`.
-    pub fn real_wait(&self, now: i64, time: i64) -> i64 {
-        let left = time.saturating_sub(self.time_at(now)).max(0).cast_unsigned();
-        left.div_ceil(self.speed.into()).cast_signed()
-    }
-
-    /// Returns a line with another speed that is not behind this one at the real time `now`.
-    pub fn with_speed(&self, speed: u32, now: i64) -> TimeLine {
-        let at = match speed.cmp(&self.speed) {
-            std::cmp::Ordering::Equal => return *self,
-            std::cmp::Ordering::Less => now + WRITE_TIME,
-            std::cmp::Ordering::Greater => now - TICK,
-        };
-        let lead = self.lead_at(at);
-        TimeLine { at, lead, speed }
+    /// Returns what the monotonic clock of the hosts shows.
+    pub fn now(self) -> i64 {
+        real_now() + self.lead
     }
 
     /// Returns the line that is ahead of this one by `time` nanoseconds.
-    pub fn ahead_by(&self, time: i64) -> TimeLine {
-        let lead = self.lead + time;
-        TimeLine { lead, ..*self }
+    pub fn ahead_by(self, time: i64) -> TimeLine {
+        TimeLine { lead: self.lead + time }
+    }
+
+    /// Updates [`skipped_here`].
+    pub(crate) fn publish(self) {
+        let skipped = self.lead - FIRST_LEAD.get_or_init(|| self.lead);
+        SKIPPED.store(skipped.max(0).cast_unsigned(), Ordering::Relaxed);
     }
 
     /// Returns the readings of all clocks on this line.
-    pub(in crate::clock) fn readings(&self) -> UnskewedTimes {
-        let real = UnskewedTimes::now();
-        UnskewedTimes(real.0.map(|time| time + self.lead_at(real.0[MONOTONIC])))
+    pub(in crate::clock) fn readings(self) -> UnskewedTimes {
+        UnskewedTimes(UnskewedTimes::now().0.map(|time| time + self.lead))
     }
 
     /// Returns the parameters with which a process sees `skew` on top of this line.
-    pub(in crate::clock) fn parameters(&self, skew: &SkewParams) -> SkewParams {
-        SkewParams(std::array::from_fn(|n| {
-            let at = self.at + offset_of(skew_params::ALL[n].id);
-            skew.0[n].on_faster_clock(at, self.lead, self.speed.into())
-        }))
+    pub(in crate::clock) fn parameters(self, skew: &SkewParams) -> SkewParams {
+        SkewParams(skew.0.map(|clock| clock.ahead_by(self.lead)))
     }
 }
 
@@ -91,51 +58,39 @@ impl TimeLine {
 pub(super) struct Past(Vec<Period>);
 
 struct Period {
-    line: TimeLine,
-    /// The real time at which the line began, on three clocks.
-    monotonic: i64,
+    lead: i64,
+    /// The real boot time at which the line began.
     boot: i64,
-    wall: i64,
-    /// The earliest stamp of a file that belongs to this line.
+    /// The earliest stamp of a file that belongs to this line. Files get their stamps from a coarse clock, and a jump
+    /// wakes their writers at once.
     first_stamp: i64,
 }
 
 impl Past {
     pub fn add(&mut self, line: TimeLine) {
-        let monotonic = real_now();
-        let [boot, wall] = [libc::CLOCK_BOOTTIME, libc::CLOCK_REALTIME].map(|clock| monotonic + offset_of(clock));
-        // Files get their stamps from a coarse clock, and a skip wakes their writers at once. The first line is a skip
-        // from the real time.
-        let is_skip = self.0.last().is_none_or(|period| period.line.at == line.at);
-        let first_stamp = if is_skip {
-            skew_params::read(libc::CLOCK_REALTIME_COARSE)
-        } else {
-            wall
-        };
         self.0.push(Period {
-            line,
-            monotonic,
-            boot,
-            wall,
-            first_stamp,
+            lead: line.lead,
+            boot: skew_params::read(libc::CLOCK_BOOTTIME),
+            first_stamp: skew_params::read(libc::CLOCK_REALTIME_COARSE),
         });
     }
 
-    /// Returns how far the clocks were ahead when a process began at the boot time `start`.
-    pub fn lead_of_process(&self, start: i64) -> Option<i64> {
-        let period = self.0.iter().rfind(|period| period.boot <= start)?;
-        Some(period.line.lead_at(period.monotonic + start - period.boot))
+    fn last_lead(&self, has_begun: impl FnMut(&Period) -> bool) -> Option<i64> {
+        Some(self.0[..self.0.partition_point(has_begun)].last()?.lead)
+    }
+
+    /// Returns how far the clocks were ahead at the real boot time `time`.
+    pub fn lead_at_boot_time(&self, time: i64) -> Option<i64> {
+        self.last_lead(|period| period.boot <= time)
     }
 
     /// Returns how far the clocks were ahead when the kernel gave `stamp` to a file.
     pub fn lead_of_file(&self, stamp: i64) -> Option<i64> {
-        let period = self.0[..self.0.partition_point(|period| period.first_stamp <= stamp)].last()?;
-        Some(period.line.lead_at(period.monotonic + stamp - period.wall))
+        self.last_lead(|period| period.first_stamp <= stamp)
     }
 }
 
-/// Returns how far a clock is ahead of the monotonic one. The speed multiplies the error, so the best of some readings
-/// counts.
+/// Returns how far a clock is ahead of the monotonic one. The best of some readings counts.
 pub(super) fn offset_of(clock: libc::clockid_t) -> i64 {
     if clock == libc::CLOCK_MONOTONIC {
         return 0;
@@ -152,41 +107,26 @@ pub(super) fn offset_of(clock: libc::clockid_t) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::skew_params::MONOTONIC;
     use splitbrain_core::{ClockOffset, Skew};
 
     const SECOND: i64 = 1_000_000_000;
 
     #[test]
-    fn no_change_of_the_speed_sets_the_time_back() {
-        let mut line = TimeLine::default();
-        let mut now = 100 * SECOND;
-        for speed in [20, 1, 7, 40, 3, 1] {
-            let next = line.with_speed(speed, now);
-            assert!((0..SECOND / 2).contains(&(next.time_at(now) - line.time_at(now))));
-            assert_eq!(
-                next.time_at(now + SECOND) - next.time_at(now),
-                SECOND * i64::from(speed)
-            );
-            assert_eq!(next.real_wait(now, next.time_at(now + SECOND)), SECOND);
-            line = next;
-            now += SECOND;
-        }
-        assert_eq!(line.real_wait(now, i64::MIN), 0);
-    }
-
-    #[test]
-    fn a_skew_applies_to_the_faster_time() {
-        let line = TimeLine::default().with_speed(12, real_now() - 50 * SECOND);
+    fn a_skew_applies_to_the_skipped_time_too() {
         let skew = Skew {
             offset: ClockOffset(-3 * SECOND),
             rate_ppm: 1_500_000,
             ..Skew::default()
         };
-        let skew = SkewParams::default().with_skew(&skew, &line.readings());
-        let combined = line.parameters(&skew);
-        let real = real_now() + 7 * SECOND;
-        let expected = skew.0[MONOTONIC].skewed_time(line.time_at(real));
-        assert!((combined.0[MONOTONIC].skewed_time(real) - expected).abs() < 1000);
-        assert!(expected > line.time_at(real) + 38 * SECOND);
+        let before = TimeLine { lead: 50 * SECOND };
+        let readings = before.readings();
+        let skew = SkewParams::default().with_skew(&skew, &readings);
+        let start = readings.0[MONOTONIC];
+        let after = before.ahead_by(100 * SECOND).parameters(&skew);
+        assert_eq!(
+            after.0[MONOTONIC].skewed_time(start - before.lead),
+            start + 147 * SECOND
+        );
     }
 }

@@ -1,77 +1,105 @@
-//! Makes time run faster for the unmodified programs of one host.
+//! Lets unmodified programs skip the time in which they only wait.
 //!
 //! **Problem.** A test of production timers mostly waits. Programs read the time from the vDSO, and wait in system
 //! calls with a timeout, so both must change.
 //!
-//! **Mechanism.** Each host has a *pacer*, a process that traces all others. After each `exec`, it writes the block of
-//! the clock fault into the vDSO, with the parameters of the run's [`TimeLine`]. A seccomp filter stops the calls that
-//! have a timeout (`calls`), and the pacer shortens it (`waits`). Timers and the options of sockets outlast their call
-//! (`settings`). When the speed changes, the pacer repeats all of them with new values. It also corrects the start
-//! times of processes (`starts`) and the times of files (`files`), and keeps Valkey from the processor's counter
-//! (`redis`).
+//! **Mechanism.** The *pacer* is a process that traces all programs of a sandbox or a container (`tracer`). After each
+//! `exec`, it writes the block of the clock fault into the vDSO, with the lead of the run's [`TimeLine`]. A seccomp
+//! filter stops the calls that have a timeout (`calls`), so the pacer knows each deadline (`waits`, `timers`,
+//! `blocked`). It tells the control process whether all threads sleep (`idle`), and how far time may then jump
+//! (`window`). After a jump, it ends the waits that are due. It also corrects the start times of processes (`starts`)
+//! and the times of files (`files`), and keeps Valkey from the processor's counter (`redis`).
 //!
 //! A process is traced before it starts its program: a child waits for this ([`Admission`]), and so does the
 //! entry point of a container ([`gate`]). The kernel kills all traced processes when the pacer ends.
 //!
-//! Caveats: work does not get faster. The retransmissions of TCP keep the real time. A call that reads
-//! a timer returns the real remaining time. An accepted socket keeps the options that it has inherited.
+//! Caveat: a call that reads a timer returns the real remaining time.
+mod blocked;
 mod calls;
 mod client;
+mod deadlines;
 mod files;
 pub mod gate;
+mod helpers;
+mod idle;
 mod line;
-mod probe;
 mod redis;
 mod registers;
-mod settings;
+mod serve;
 mod starts;
+mod timers;
 mod tracer;
 mod waits;
+mod window;
 
 pub use client::{Admission, Pacer};
-pub use line::{TimeLine, real_now};
-pub use probe::Readings;
+pub use line::{TimeLine, real_now, skipped_here};
+pub use window::Window;
 
 use serde::{Deserialize, Serialize};
-use splitbrain_core::{Nanos, Skew};
+use splitbrain_core::{Name, Nanos, Skew};
+use std::net::IpAddr;
 
-/// Argument of the internal command `agent` that starts a pacer or a probe.
+/// Argument of the internal command `agent` that starts a pacer.
 pub const WORD: &str = "pace";
 
-/// What the control process asks of a host.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+/// What the control process asks of the hosts.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum PaceOrder {
-    /// Follow this line, which is not behind that of the host. The first order starts the pacer.
+    /// Set the clocks to this line, which is not behind theirs. No wait ends early for it until the next
+    /// [`PaceOrder::Look`], so that all hosts can take the line first. The first order starts the pacer.
     Follow(TimeLine),
-    /// Change the speed without going back in time.
-    Change(u32),
-    /// Start a process that reads its clocks and sleeps, and check what it has seen.
-    Prove,
+    /// Follow this line, and answer when all threads sleep, or after a few milliseconds.
+    Look(TimeLine),
+    /// Note the state of the run.
+    Assume(Conditions),
     /// Change nothing.
     Report,
-    /// Change nothing, and look for a thread that does not sleep.
-    FindRunning,
+}
+
+/// What the hosts must know about the run in order to tell whether it is idle.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Conditions {
+    /// Time by which a timer may be late at most.
+    pub slack: Nanos,
+    /// The hosts that only serve the tested programs.
+    pub servers: Vec<Name>,
+    /// The hosts that a fault has paused.
+    pub paused: Vec<Name>,
+    /// The main address of each host.
+    pub addresses: Vec<IpAddr>,
+    /// The paths from a host to an address that are not open.
+    pub paths: Vec<(Name, IpAddr, Path)>,
+}
+
+/// What the faults do to the connections between two hosts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Path {
+    /// Each packet arrives at once.
+    Open,
+    /// Some packets are lost, and TCP repeats them.
+    Lossy,
+    /// A fault may keep the data of some connections back.
+    Held,
+    /// Nothing passes in at least one direction.
+    Cut,
 }
 
 /// The answer of a pacer.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PaceReport {
-    /// The time of the host.
-    pub line: TimeLine,
-    /// Real nanoseconds for which the busiest thread has run or waited for a processor, since the last report.
-    pub busy: u64,
-    /// The result of [`PaceOrder::FindRunning`].
-    pub is_running: bool,
+    /// What keeps time from jumping.
+    pub busy: Option<String>,
+    /// When the next wait must end.
+    pub next: Window,
+    /// Processor time of all traced processes. It stays the same while none of them runs.
+    pub activity: i64,
+    /// The hosts whose processes have run since the last report in which all slept.
+    pub active: Vec<Name>,
     /// Number of processes whose clocks were read back.
     pub processes: usize,
-    /// Whether a clock fault keeps the clocks off the line.
-    pub is_skewed: bool,
-    /// Why a program of the host cannot run faster.
+    /// Why a program cannot skip time.
     pub obstacle: Option<String>,
-    /// Longest stall that all programs of the host take for normal, if one of them has such a limit.
-    pub tolerance: Option<Nanos>,
-    /// What the probe has seen.
-    pub proof: Option<String>,
 }
 
 /// One line of the pacer's standard input.
@@ -79,18 +107,17 @@ pub struct PaceReport {
 #[serde(rename_all = "lowercase")]
 enum Order {
     Pace(PaceOrder),
-    Skew(Skew),
-    /// Trace this process, which has one thread.
-    Adopt(i32),
+    Skew(Name, Skew),
+    /// Read the clocks of the processes of this host back.
+    Verify(Name),
+    /// Trace this process of a host, which has one thread.
+    Adopt(Name, i32),
 }
 
 type Answer = Result<PaceReport, String>;
 
-/// Runs the pacer, or a probe that sleeps for the nanoseconds in its argument. Returns the exit code.
-pub fn main(args: &[&str]) -> i32 {
-    match args {
-        [] => tracer::serve(),
-        [sleep] => sleep.parse().map_or(2, probe::run),
-        _ => 2,
-    }
+/// Runs the pacer. Returns the exit code.
+pub fn main() -> i32 {
+    let answer = |why| serve::answer(&Err(why));
+    serve::serve().map_err(answer).map_or(1, |()| 0)
 }

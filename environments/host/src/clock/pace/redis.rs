@@ -1,21 +1,16 @@
-//! What Redis and Valkey need in order to run faster.
+//! What Redis and Valkey need in order to skip time.
 //!
-//! **The processor's counter.** Valkey drives its timers from the time stamp counter, which no pacer can scale. On
+//! **The processor's counter.** Valkey drives its timers from the time stamp counter, which no pacer can move. On
 //! x86-64, it does so only if `/proc/cpuinfo` has the flag `constant_tsc`, and otherwise calls `clock_gettime`
 //! (`src/monotonic.c`). The pacer therefore hides this file until the server creates its event loop. On aarch64, the
 //! server asks nothing before it uses the counter.
-//!
-//! **TILT.** If two rounds of its timer are 2 s apart, a Sentinel does not act for 30 s (`src/sentinel.c`). This time
-//! does not follow the failure timeout.
 use super::calls::{Call, OPENINGS};
-use splitbrain_core::Nanos;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 /// Number of calls at the start of a server among which the pacer looks for the opening.
 pub(super) const FIRST_CALLS: u16 = 2000;
 const CPU_INFO: &[u8; 14] = b"/proc/cpuinfo\0";
-const TILT: Nanos = Nanos::secs(2);
 /// Text with which a server reports the counter of aarch64 as its clock.
 const ARM_CLOCK: &[u8] = b"ARM CNTVCT";
 const EVENT_LOOPS: &[libc::c_long] = &[
@@ -25,8 +20,7 @@ const EVENT_LOOPS: &[libc::c_long] = &[
 ];
 
 pub(super) struct Server {
-    /// Longest stall that the program takes for normal.
-    pub tolerance: Option<Nanos>,
+    pub is_sentinel: bool,
     pub keeps_counter: bool,
 }
 
@@ -42,7 +36,7 @@ pub(super) fn server(pid: i32) -> Option<Server> {
     };
     let has_clock = |program: Vec<u8>| program.windows(ARM_CLOCK.len()).any(|text| text == ARM_CLOCK);
     Some(Server {
-        tolerance: is_sentinel.then_some(TILT),
+        is_sentinel,
         keeps_counter: cfg!(target_arch = "aarch64") && std::fs::read(format!("/proc/{pid}/exe")).is_ok_and(has_clock),
     })
 }

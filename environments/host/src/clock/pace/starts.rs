@@ -32,7 +32,7 @@ fn corrected(past: &Past, text: &str) -> Option<String> {
     let (name, fields) = text.rsplit_once(") ")?;
     let mut fields: Vec<_> = fields.split(' ').map(String::from).collect();
     let start = fields.get(FIELD)?.parse::<i64>().ok()?.checked_mul(TICK)?;
-    fields[FIELD] = ((start + past.lead_of_process(start)?) / TICK).to_string();
+    fields[FIELD] = ((start + past.lead_at_boot_time(start)?) / TICK).to_string();
     Some(format!("{name}) {}", fields.join(" ")))
 }
 

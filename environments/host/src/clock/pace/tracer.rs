@@ -1,31 +1,29 @@
-//! The pacer: one thread that traces all processes of a host, and carries out orders between their stops.
+//! Handles the stops of the traced threads.
 //!
-//! A thread stops at the entry of a timed call, gets other arguments, and stops again at the exit, where it gets its
-//! own registers back. A change of the speed interrupts each wait. The kernel then repeats the call, and the pacer
-//! gives it the rest of its time.
+//! A thread stops at the entry of a timed call, gets the timeout in real time, and stops again at the exit, where it
+//! gets its own registers back. After a signal, the kernel repeats the call, and the pacer gives it the rest of its
+//! time.
 //!
 //! To make a call of its own in a process, the pacer *borrows* a thread at the entry of any call. It replaces the call,
 //! and afterwards sets the thread back to the instruction of its own call.
 use super::calls::{self, Call, INSPECTIONS, OPENINGS, READINGS};
-use super::line::{Past, TimeLine, real_now};
-use super::settings::{Key, Setting};
-use super::{Answer, Order, PaceOrder, PaceReport, files, redis, starts, waits};
-use crate::clock::capability_probe::IdleChild;
-use crate::clock::process::TargetProcess;
+use super::helpers::Helpers;
+use super::line::{Past, TimeLine};
+use super::timers::{Key, Timer};
+use super::window::{Credit, Duty, Window, keeps_house};
+use super::{Answer, Conditions, Order, PaceOrder, PaceReport, files, redis, starts, waits};
+use crate::clock::process::{ParameterWriter, TargetProcess};
 use crate::clock::regs::Regs;
 use crate::clock::skew_params::SkewParams;
 use crate::clock::trace::{TraceError, refused, request};
-use crate::linux::threads::spawn_named;
+use crate::linux::activity::ThreadProbe;
 use crate::linux::tree::read_proc;
 use nix::errno::Errno;
-use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::Pid;
-use splitbrain_core::Nanos;
-use std::collections::BTreeMap;
+use splitbrain_core::Name;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::sync::mpsc::channel;
 
 const OPTIONS: i32 = libc::PTRACE_O_TRACESECCOMP
     | libc::PTRACE_O_TRACESYSGOOD
@@ -34,53 +32,88 @@ const OPTIONS: i32 = libc::PTRACE_O_TRACESECCOMP
     | libc::PTRACE_O_TRACEVFORK
     | libc::PTRACE_O_TRACECLONE
     | libc::PTRACE_O_EXITKILL;
+/// The first arguments of the harness as the observer of a program.
+const OBSERVER: [&[u8]; 2] = [b"helper", b"program-observer"];
 const GET_SYSCALL_INFO: libc::c_uint = 0x420e;
 /// Result with which the kernel repeats a call, unless a signal handler runs. The program then gets EINTR.
 const ERESTARTNOHAND: i64 = 514;
+/// Nanoseconds of a wait that counts as work.
+const MOMENT: i64 = 100_000;
 /// Bytes below the stack pointer that a function may use.
 const RED_ZONE: u64 = 128;
-/// Number of settings of a process above which the pacer drops those of closed sockets.
-const MANY_SETTINGS: usize = 1024;
 
-struct Process {
+pub(super) struct Process {
+    pub host: Name,
     memory: File,
     /// `None` until the process has started a program.
-    clocks: Option<TargetProcess>,
-    settings: BTreeMap<Key, Setting>,
+    clocks: Option<(TargetProcess, ParameterWriter)>,
+    pub timers: BTreeMap<Key, Timer>,
     /// Calls that a thread of the process must make for the pacer. The last one is next.
-    injected_calls: Vec<InjectedCall>,
+    pub injected_calls: Vec<InjectedCall>,
+    /// Whether the process is a server of Redis or Valkey.
+    is_redis: bool,
+    is_observer: bool,
+    /// Whether the process or an ancestor has given a socket a timeout.
+    pub has_socket_timeouts: bool,
+    pub processor_time: i64,
+    /// Whether the processor time has changed since all threads last slept.
+    pub has_run: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum InjectedCall {
+pub(super) enum InjectedCall {
     InstallFilter,
     /// Without privileges, the filter needs this flag.
     ForbidNewPrivileges,
     Repeat(Key),
 }
 
-#[derive(Default)]
-struct Thread {
-    pid: i32,
+pub(super) struct Thread {
+    pub pid: i32,
+    pub host: Name,
+    pub probe: Option<ThreadProbe>,
     /// The registers at the entry of the current call, if the pacer must see its exit.
-    inside: Option<(Regs, Purpose)>,
+    pub inside: Option<(Regs, Purpose)>,
     /// A wait that the kernel will repeat, with its deadline.
     interrupted: Option<(Call, i64)>,
     /// Descriptor of a file `stat` that the thread has just opened, and the number of calls that are still watched.
     stat_file: Option<(i32, u8)>,
     /// Number of calls that are still watched, because a server may select its clock in them.
     first_calls: u16,
-    is_stopped: bool,
-    /// Nanoseconds for which the thread had run or waited for a processor at the last report.
-    busy: u64,
+    pub is_stopped: bool,
+    /// `None` until the first wait, at which the thread has its name.
+    keeps_house: Option<bool>,
+    credit: Credit,
+    pub socket_wait: Option<SocketWait>,
+    /// How often the thread had run when `socket_wait` was read.
+    pub runs: Option<u64>,
+}
+
+/// A call that waits until a known time.
+#[derive(Clone, Copy)]
+pub(super) struct Wait {
+    pub begin: i64,
+    pub deadline: i64,
+    pub window: Window,
+    /// The lead of the clocks with which the kernel has got the timeout.
+    pub lead: i64,
+    /// Whether the pacer has interrupted the call because its time is over.
+    pub is_due: bool,
+}
+
+/// A timeout of a socket on which a thread waits.
+#[derive(Clone, Copy)]
+pub(super) struct SocketWait {
+    pub deadline: i64,
+    pub error: i32,
+    pub is_due: bool,
 }
 
 #[derive(Clone, Copy)]
-enum Purpose {
-    /// The call waits until this time.
-    Wait(i64),
-    /// The call sets a timer or an option. After `alarm`, the value is its result.
-    Setting(Option<i64>),
+pub(super) enum Purpose {
+    Wait(Wait),
+    /// The call sets a timer. After `alarm`, the value is its result.
+    Timer(Option<i64>),
     Reading,
     InspectingFile,
     OpeningStat,
@@ -90,63 +123,23 @@ enum Purpose {
 }
 
 #[derive(Default)]
-struct Tracer {
-    line: TimeLine,
+pub(super) struct Tracer {
+    pub line: TimeLine,
+    /// Whether the waits that are due must go on, because other hosts may lack the line.
+    pub is_holding: bool,
     past: Past,
-    skew: SkewParams,
-    /// The line and the skew together.
-    parameters: SkewParams,
-    processes: BTreeMap<i32, Process>,
-    threads: BTreeMap<i32, Thread>,
-    obstacle: Option<String>,
-    tolerance: Option<Nanos>,
-    own_busy: u64,
-}
-
-/// Answers each line of the standard input until it ends. Returns the exit code.
-pub(super) fn serve() -> i32 {
-    let (sender, orders) = channel();
-    // Only a traced process can end the wait for the next stop, so each order sends a signal to an idle one.
-    let _ = SigSet::from(Signal::SIGWINCH).thread_unblock();
-    let started = IdleChild::start().and_then(|bell| {
-        crate::clock::stub::fresh()?;
-        request(libc::PTRACE_SEIZE, bell.pid().as_raw(), 0, OPTIONS).map_err(|e| refused(bell.pid().as_raw(), e))?;
-        let pid = bell.pid();
-        let read = move || {
-            for line in io::stdin().lines().map_while(Result::ok) {
-                let _ = (sender.send(line), kill(pid, Signal::SIGWINCH));
-            }
-            std::process::exit(0);
-        };
-        spawn_named("orders", read).map(|_| bell).map_err(|e| e.to_string())
-    });
-    let answer = |answer: Answer| drop(writeln!(io::stdout(), "{}", serde_json::json!(answer)));
-    let bell = match started {
-        Ok(bell) => bell,
-        Err(why) => {
-            answer(Err(why));
-            return 1;
-        }
-    };
-    let mut tracer = Tracer::default();
-    loop {
-        let mut status = 0;
-        // SAFETY: the pointer is valid during the system call.
-        match Errno::result(unsafe { libc::waitpid(-1, &raw mut status, libc::__WALL) }) {
-            Ok(tid) if tid != bell.pid().as_raw() => tracer.handle(tid, status),
-            Ok(tid) if libc::WIFSTOPPED(status) => _ = request(libc::PTRACE_CONT, tid, 0, 0),
-            Err(Errno::EINTR) => {}
-            _ => return 1,
-        }
-        // The kernel reports the oldest process last, so a busy host would keep an order waiting for the bell.
-        for line in orders.try_iter() {
-            answer(
-                serde_json::from_str(&line)
-                    .map_err(|e| e.to_string())
-                    .and_then(|order| tracer.obey(order)),
-            );
-        }
-    }
+    skews: BTreeMap<Name, SkewParams>,
+    pub conditions: Conditions,
+    pub processes: BTreeMap<i32, Process>,
+    pub threads: BTreeMap<i32, Thread>,
+    pub helpers: Helpers,
+    /// The hosts that have lost a process since all threads last slept.
+    pub active: BTreeSet<Name>,
+    /// The thread that was last found running.
+    pub last_running: i32,
+    /// Real time until which a thread may be in a wait that is too short to be followed.
+    pub moment_end: i64,
+    pub obstacle: Option<String>,
 }
 
 fn status_field(tid: i32, name: &str) -> Option<String> {
@@ -155,18 +148,8 @@ fn status_field(tid: i32, name: &str) -> Option<String> {
     Some(value?.split_whitespace().next()?.to_string())
 }
 
-/// Returns the nanoseconds for which a thread has run or waited for a processor (sched-stats in the kernel's manual).
-fn busy_time(tid: i32) -> u64 {
-    let text = read_proc(format!("/proc/{tid}/schedstat")).unwrap_or_default();
-    text.split(' ').take(2).flat_map(str::parse::<u64>).sum()
-}
-
-/// Returns `true` if a thread runs, or waits for a processor or the pacer (proc_pid_stat(5)). The state `D` does not
-/// count, because a paused container can have it.
-fn is_running(tid: i32) -> bool {
-    let text = read_proc(format!("/proc/{tid}/task/{tid}/stat")).unwrap_or_default();
-    text.rsplit_once(") ")
-        .is_some_and(|(_, state)| state.starts_with(['R', 't']))
+fn id_field(tid: i32, name: &str) -> Option<i32> {
+    status_field(tid, name)?.parse().ok()
 }
 
 /// Returns the address of `bytes` free bytes below the stack.
@@ -182,43 +165,53 @@ fn is_entry_of_call(tid: i32) -> bool {
 }
 
 impl Tracer {
-    fn obey(&mut self, order: Order) -> Answer {
+    pub fn obey(&mut self, order: Order) -> Answer {
         let mut processes = 0;
         match order {
-            Order::Adopt(pid) if status_field(pid, "TracerPid:") == Some(std::process::id().to_string()) => {}
-            Order::Adopt(pid) => {
+            Order::Adopt(_, pid) if status_field(pid, "TracerPid:") == Some(std::process::id().to_string()) => {}
+            Order::Adopt(host, pid) => {
                 request(libc::PTRACE_SEIZE, pid, 0, OPTIONS).map_err(|e| refused(pid, e))?;
-                self.add_thread(pid);
+                self.add_thread(pid, host);
                 let process = self.processes.get_mut(&pid).ok_or("its memory cannot be opened")?;
                 process.injected_calls.push(InjectedCall::InstallFilter);
                 request(libc::PTRACE_INTERRUPT, pid, 0, 0).map_err(|e| refused(pid, e))?;
                 self.await_injected_calls(pid)?;
             }
-            Order::Skew(skew) => {
-                self.skew = self.skew.with_skew(&skew, &self.line.readings());
+            Order::Skew(host, skew) => {
+                let own = self.skews.entry(host).or_default();
+                *own = own.with_skew(&skew, &self.line.readings());
                 self.write_clocks();
             }
-            Order::Pace(PaceOrder::Follow(line)) => self.follow(line),
-            Order::Pace(PaceOrder::Change(speed)) => self.follow(self.line.with_speed(speed, real_now())),
-            Order::Pace(PaceOrder::Prove) => processes = self.read_clocks_back()?,
-            Order::Pace(PaceOrder::Report | PaceOrder::FindRunning) => {}
+            Order::Verify(host) => processes = self.read_clocks_back(host)?,
+            Order::Pace(PaceOrder::Follow(line) | PaceOrder::Look(line)) => {
+                self.follow(line);
+                self.is_holding = !self.threads.is_empty();
+            }
+            Order::Pace(PaceOrder::Assume(conditions)) => self.conditions = conditions,
+            Order::Pace(PaceOrder::Report) => {}
         }
         Ok(PaceReport {
-            line: self.line,
-            busy: matches!(order, Order::Pace(PaceOrder::Report))
-                .then(|| self.take_busy_time())
-                .unwrap_or(0),
-            is_running: matches!(order, Order::Pace(PaceOrder::FindRunning))
-                && self
-                    .threads
-                    .iter()
-                    .any(|(tid, thread)| !thread.is_stopped && is_running(*tid)),
             processes,
-            is_skewed: self.skew != SkewParams::default(),
-            obstacle: self.obstacle.clone(),
-            tolerance: self.tolerance,
-            proof: None,
+            ..self.report()
         })
+    }
+
+    pub fn report(&self) -> PaceReport {
+        PaceReport {
+            obstacle: self.obstacle.clone(),
+            ..PaceReport::default()
+        }
+    }
+
+    /// Returns `false` if no thread has stopped or ended.
+    pub fn handle_next_stop(&mut self) -> bool {
+        let mut status = 0;
+        // SAFETY: the pointer is valid during the system call.
+        let tid = unsafe { libc::waitpid(-1, &raw mut status, libc::__WALL | libc::WNOHANG) };
+        if tid > 0 {
+            self.handle(tid, status);
+        }
+        tid > 0
     }
 
     /// Handles the stops of a new process until it has its filter.
@@ -241,81 +234,36 @@ impl Tracer {
         Ok(())
     }
 
-    fn take_busy_time(&mut self) -> u64 {
-        let own = (std::process::id().cast_signed(), &mut self.own_busy);
-        let all = self
-            .threads
-            .iter_mut()
-            .map(|(tid, thread)| (*tid, &mut thread.busy))
-            .chain([own]);
-        let since = |(tid, before): (i32, &mut u64)| {
-            let now = busy_time(tid).max(*before);
-            now - std::mem::replace(before, now)
-        };
-        all.map(since).max().unwrap_or(0)
+    pub fn follow(&mut self, line: TimeLine) {
+        if std::mem::replace(&mut self.line, line) != line {
+            self.past.add(line);
+            self.write_clocks();
+        }
     }
 
-    fn follow(&mut self, line: TimeLine) {
-        let old = std::mem::replace(&mut self.line, line);
-        if old == line {
-            return;
-        }
-        self.past.add(line);
-        self.write_clocks();
-        for (pid, process) in &mut self.processes {
-            process.settings.retain(|_, setting| setting.is_in_effect(*pid));
-            process
-                .injected_calls
-                .retain(|injected_call| !matches!(injected_call, InjectedCall::Repeat(_)));
-            process
-                .injected_calls
-                .extend(process.settings.keys().map(|key| InjectedCall::Repeat(*key)));
-            let running = || {
-                self.threads
-                    .iter()
-                    .filter(|(_, thread)| thread.pid == *pid && !thread.is_stopped)
-            };
-            let mut wanted: Vec<_> = running()
-                .filter(|(_, thread)| matches!(thread.inside, Some((_, Purpose::Wait(_)))))
-                .collect();
-            if wanted.is_empty() && !process.injected_calls.is_empty() {
-                wanted.extend(running().next());
-            }
-            for (tid, _) in wanted {
-                // An error means that the thread has ended.
-                let _ = request(libc::PTRACE_INTERRUPT, *tid, 0, 0);
-            }
-        }
+    /// Returns the line and the skew of a host together.
+    fn parameters(&self, host: Name) -> SkewParams {
+        self.line
+            .parameters(&self.skews.get(&host).copied().unwrap_or_default())
     }
 
     fn write_clocks(&mut self) {
-        self.parameters = self.line.parameters(&self.skew);
-        for pid in self.processes.keys().copied().collect::<Vec<_>>() {
-            self.write_clocks_of(pid);
+        for process in self.processes.values_mut() {
+            let skew = self.skews.get(&process.host).copied().unwrap_or_default();
+            if let Some((_, writer)) = &mut process.clocks {
+                // The first write has worked, so an error means that the program has ended.
+                let _ = writer.write(&process.memory, &self.line.parameters(&skew));
+            }
         }
     }
 
-    fn write_clocks_of(&mut self, pid: i32) {
-        if let Some(Process {
-            memory,
-            clocks: Some(clocks),
-            ..
-        }) = self.processes.get(&pid)
-            && let Err(TraceError::Other(why)) = clocks.write_parameters(memory, &self.parameters)
-        {
-            self.note_obstacle(pid, &format!("has clocks that cannot be changed: {why}"));
-        }
-    }
-
-    /// Returns the number of processes. Fails if one of them has other parameters.
-    fn read_clocks_back(&self) -> Result<usize, String> {
-        let patched = self
-            .processes
-            .iter()
-            .filter_map(|(pid, process)| Some((pid, &process.memory, process.clocks.as_ref()?)));
+    /// Returns the number of processes of a host. Fails if one of them has other parameters.
+    fn read_clocks_back(&self, host: Name) -> Result<usize, String> {
+        let own = self.processes.iter().filter(|(_, process)| process.host == host);
+        let patched = own.filter_map(|(pid, process)| Some((pid, &process.memory, process.clocks.as_ref()?)));
         let mut count = 0;
-        for (pid, memory, clocks) in patched {
-            match clocks.has_parameters(memory, &self.parameters) {
+        for (pid, memory, (clocks, _)) in patched {
+            match clocks.has_parameters(memory, &self.parameters(host)) {
                 Ok(false) => return Err(format!("the clocks of pid {pid} have other parameters")),
                 result => count += usize::from(result.is_ok()),
             }
@@ -330,72 +278,113 @@ impl Tracer {
     }
 
     /// Registers a thread, and its process if that is new. A child has the clocks that its parent had.
-    fn add_thread(&mut self, tid: i32) {
-        let pid = status_field(tid, "Tgid:")
-            .and_then(|field| field.parse().ok())
-            .unwrap_or(tid);
-        let busy = busy_time(tid);
-        self.threads.insert(
-            tid,
-            Thread {
-                pid,
-                busy,
-                ..Thread::default()
-            },
-        );
+    fn add_thread(&mut self, tid: i32, host: Name) {
+        let pid = id_field(tid, "Tgid:").unwrap_or(tid);
+        let thread = Thread {
+            pid,
+            host,
+            probe: ThreadProbe::open(pid, tid),
+            inside: None,
+            interrupted: None,
+            stat_file: None,
+            first_calls: 0,
+            is_stopped: false,
+            keeps_house: None,
+            credit: Credit::default(),
+            socket_wait: None,
+            runs: None,
+        };
+        self.threads.insert(tid, thread);
         if !self.processes.contains_key(&pid) {
-            self.add_process(pid, false);
+            self.add_process(pid, host, false);
         }
     }
 
-    fn add_process(&mut self, pid: i32, is_new_program: bool) {
+    /// Registers a thread that stops before its creator has reported it. The creator is still held then.
+    fn add_early_thread(&mut self, tid: i32) {
+        let relatives = ["Tgid:", "PPid:"].into_iter().filter_map(|field| id_field(tid, field));
+        let mut known = relatives
+            .filter_map(|pid| self.processes.get(&pid))
+            .chain(self.processes.values());
+        if let Some(host) = known.next().map(|process| process.host) {
+            self.add_thread(tid, host);
+        }
+    }
+
+    /// Registers the thread that `creator` has just started, unless it is known or has ended.
+    fn add_child(&mut self, creator: i32, host: Name) {
+        let mut child: libc::c_ulong = 0;
+        // SAFETY: the request writes one word.
+        unsafe { libc::ptrace(libc::PTRACE_GETEVENTMSG, creator, 0_usize, &raw mut child) };
+        let child = child as i32;
+        if !self.threads.contains_key(&child) && id_field(child, "TracerPid:").is_some_and(|tracer| tracer != 0) {
+            self.add_thread(child, host);
+        }
+        let parent = self
+            .threads
+            .get(&creator)
+            .and_then(|thread| self.processes.get(&thread.pid));
+        if parent.is_some_and(|parent| parent.has_socket_timeouts) {
+            self.processes
+                .entry(child)
+                .and_modify(|child| child.has_socket_timeouts = true);
+        }
+    }
+
+    fn add_process(&mut self, pid: i32, host: Name, is_new_program: bool) {
         let memory = File::options().read(true).write(true).open(format!("/proc/{pid}/mem"));
-        let found = TargetProcess::from_pid(Pid::from_raw(pid)).and_then(|clocks| {
-            let is_patched = is_new_program || clocks.is_vdso_patched()?;
-            Ok((memory?, is_patched.then_some(clocks)))
+        let found = TargetProcess::from_pid(Pid::from_raw(pid)).and_then(|target| {
+            let memory = memory?;
+            let is_patched = is_new_program || target.is_vdso_patched()?;
+            let writer = is_patched.then(|| target.write_parameters(&memory, &self.parameters(host)));
+            Ok((writer.transpose()?.map(|writer| (target, writer)), memory))
         });
         match found {
-            Ok((memory, clocks)) => {
-                let (settings, injected_calls) = Default::default();
-                self.processes.insert(
-                    pid,
-                    Process {
-                        memory,
-                        clocks,
-                        settings,
-                        injected_calls,
-                    },
-                );
-                self.write_clocks_of(pid);
+            Ok((clocks, memory)) => {
+                let process = Process {
+                    host,
+                    memory,
+                    clocks,
+                    timers: BTreeMap::new(),
+                    injected_calls: Vec::new(),
+                    is_redis: false,
+                    is_observer: false,
+                    has_socket_timeouts: false,
+                    processor_time: 0,
+                    has_run: true,
+                };
+                self.processes.insert(pid, process);
             }
-            Err(TraceError::Other(why)) => self.note_obstacle(pid, &format!("cannot run faster: {why}")),
+            Err(TraceError::Other(why)) => self.note_obstacle(pid, &format!("has clocks that cannot jump: {why}")),
             Err(TraceError::Gone | TraceError::Busy) => {}
         }
     }
 
     /// Notes that a process has started a program. Its other threads have ended.
-    fn restart(&mut self, pid: i32) {
-        self.threads.retain(|tid, thread| thread.pid != pid || *tid == pid);
-        self.threads.entry(pid).and_modify(|thread| {
-            thread.inside = None;
-            thread.interrupted = None;
-        });
+    fn restart(&mut self, pid: i32, host: Name) {
+        self.threads.retain(|_, thread| thread.pid != pid);
         let old = self.processes.remove(&pid);
-        self.add_process(pid, true);
+        self.add_process(pid, host, true);
+        self.add_thread(pid, host);
         if let (Some(mut old), Some(new)) = (old, self.processes.get_mut(&pid)) {
-            old.settings.retain(|key, _| key.0 != libc::SYS_timer_settime);
-            new.settings = old.settings;
+            old.timers.retain(|key, _| key.0 != libc::SYS_timer_settime);
+            new.timers = old.timers;
             new.injected_calls = old.injected_calls;
+            new.has_socket_timeouts = old.has_socket_timeouts;
+            let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            new.is_observer = line.split(|byte| *byte == 0).skip(1).take(2).eq(OBSERVER);
         }
         if let Some(server) = redis::server(pid) {
             self.threads
                 .entry(pid)
                 .and_modify(|thread| thread.first_calls = redis::FIRST_CALLS);
-            self.tolerance = self.tolerance.or(server.tolerance);
+            self.processes
+                .entry(pid)
+                .and_modify(|process| process.is_redis = !server.is_sentinel);
             if server.keeps_counter {
                 self.note_obstacle(
                     pid,
-                    "takes its time from the counter of the processor, which cannot run faster",
+                    "takes its time from the counter of the processor, which cannot jump",
                 );
             }
         }
@@ -409,15 +398,21 @@ impl Tracer {
     fn handle(&mut self, tid: i32, status: i32) {
         if !libc::WIFSTOPPED(status) {
             self.threads.remove(&tid);
-            self.processes.remove(&tid);
+            self.active
+                .extend(self.processes.remove(&tid).map(|process| process.host));
             return;
         }
         if !self.threads.contains_key(&tid) {
-            self.add_thread(tid);
+            self.add_early_thread(tid);
         }
         let signal = libc::WSTOPSIG(status);
         let event = status >> 16;
-        let thread = self.threads.get_mut(&tid).expect("the thread was added");
+        let Some(thread) = self.threads.get_mut(&tid) else {
+            let _ = request(libc::PTRACE_CONT, tid, 0, 0);
+            return;
+        };
+        let host = thread.host;
+        let socket_wait = thread.socket_wait.take();
         thread.is_stopped = event == libc::PTRACE_EVENT_STOP && signal != libc::SIGTRAP;
         let mut delivered = 0;
         // An error means that the thread was killed, which the next event reports.
@@ -427,8 +422,9 @@ impl Tracer {
                 return;
             }
             libc::PTRACE_EVENT_SECCOMP if thread.inside.is_none() => _ = self.enter(tid, true),
-            libc::PTRACE_EVENT_EXEC => self.restart(tid),
-            libc::PTRACE_EVENT_STOP => _ = hide_interruption(tid),
+            libc::PTRACE_EVENT_EXEC => self.restart(tid, host),
+            libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK | libc::PTRACE_EVENT_CLONE => self.add_child(tid, host),
+            libc::PTRACE_EVENT_STOP => _ = end_interruption(tid, socket_wait.filter(|wait| wait.is_due)),
             0 if signal != libc::SIGTRAP | 0x80 => {
                 let caught = || u64::from_str_radix(&status_field(tid, "SigCgt:")?, 16).ok();
                 thread
@@ -468,11 +464,14 @@ impl Tracer {
         let thread = self.threads.get_mut(&tid)?;
         let pid = thread.pid;
         let regs = Regs::from_thread(tid).ok()?;
-        let line = &self.line;
+        let line = self.line;
         let Process {
             memory,
-            settings,
+            timers,
             injected_calls,
+            is_redis,
+            is_observer,
+            has_socket_timeouts,
             ..
         } = self.processes.get_mut(&pid)?;
         let call = regs.system_call();
@@ -484,7 +483,7 @@ impl Tracer {
                     InjectedCall::ForbidNewPrivileges => {
                         Call::new(libc::SYS_prctl, &[libc::PR_SET_NO_NEW_PRIVS as u64, 1])
                     }
-                    InjectedCall::Repeat(key) => settings.get_mut(&key)?.call_on(line, memory, free)?,
+                    InjectedCall::Repeat(key) => timers.get_mut(&key)?.call_on(line, memory, free)?,
                 };
                 Some((call, Purpose::Borrowed(injected_call)))
             })
@@ -509,40 +508,68 @@ impl Tracer {
         } else if OPENINGS.iter().any(|opening| opening.0 == call.number) {
             starts::opens_stat(&call, memory).then_some((call, Purpose::OpeningStat))?
         } else if INSPECTIONS.iter().any(|inspection| inspection.0 == call.number) {
-            (*line != TimeLine::default()).then_some((call, Purpose::InspectingFile))?
+            (line != TimeLine::default()).then_some((call, Purpose::InspectingFile))?
+        } else if call.number == libc::SYS_setsockopt {
+            *has_socket_timeouts = true;
+            return None;
         } else if READINGS.contains(&call.number) {
             (call, Purpose::Reading)
         } else if call.timeout().is_some() {
             let repeated = thread.interrupted.take().filter(|(before, _)| *before == call);
-            let deadline = repeated
-                .map(|interrupted| interrupted.1)
-                .or_else(|| waits::deadline(&call, memory, line))?;
-            (
-                waits::shortened(call, deadline, memory, free, line)?,
-                Purpose::Wait(deadline),
-            )
+            let now = line.now();
+            let deadline = match repeated {
+                Some((_, deadline)) => deadline,
+                None => waits::deadline(&call, memory, now)?,
+            };
+            if repeated.is_none() && call.is_relative() && deadline - now <= MOMENT {
+                // The runtime of Go sleeps like this all the time, and the stop at the exit would cost more.
+                self.moment_end = deadline - line.lead + MOMENT;
+                return None;
+            }
+            let name = || read_proc(format!("/proc/{pid}/task/{tid}/comm")).unwrap_or_default();
+            let servers = &self.conditions.servers;
+            let duty = match servers.contains(&thread.host) {
+                _ if *thread.keeps_house.get_or_insert_with(|| keeps_house(&name())) => Duty::Housekeeping,
+                // Redis ends a key when it is read. Only its replication and its cluster rest on its timer.
+                true if *is_redis && servers.len() == 1 => Duty::Housekeeping,
+                true => Duty::Server,
+                false if *is_observer => Duty::Server,
+                false => Duty::Tested,
+            };
+            let wait = Wait {
+                begin: now,
+                deadline,
+                window: Window::of(
+                    now,
+                    deadline,
+                    duty,
+                    self.conditions.slack.0.cast_signed(),
+                    thread.credit,
+                ),
+                lead: line.lead,
+                is_due: false,
+            };
+            let changed = match repeated.is_none() && call.is_relative() {
+                true => call,
+                false => waits::until(call, deadline - line.lead, memory, free)?,
+            };
+            (changed, Purpose::Wait(wait))
         } else {
-            let mut setting = match Setting::of(call, pid, memory, line) {
-                Ok(setting) => setting?,
+            let mut timer = match Timer::of(call, pid, memory, line) {
+                Ok(timer) => timer?,
                 Err(why) => {
                     self.note_obstacle(pid, &why);
                     return None;
                 }
             };
-            let changed = setting.call_on(line, memory, free)?;
-            let key = setting.key();
-            if settings.len() >= MANY_SETTINGS && settings.len().is_power_of_two() {
-                settings.retain(|_, setting| setting.is_in_effect(pid));
-            }
-            let old = if setting.is_off() {
-                settings.remove(&key)
-            } else {
-                settings.insert(key, setting)
-            };
+            let changed = timer.call_on(line, memory, free)?;
+            let old = timers.insert(timer.key(), timer);
             let result = (changed.number != call.number).then(|| old.map_or(0, |old| old.seconds_left(line)));
-            (changed, Purpose::Setting(result))
+            (changed, Purpose::Timer(result))
         };
-        regs.replace_system_call(tid, changed).ok()?;
+        if changed != call {
+            regs.replace_system_call(tid, changed).ok()?;
+        }
         thread.inside = Some((regs, purpose));
         Some(())
     }
@@ -553,18 +580,28 @@ impl Tracer {
         let (own, purpose) = thread.inside.take()?;
         let pid = thread.pid;
         let call = own.system_call();
+        let skew = self.skews.get(&thread.host).copied().unwrap_or_default();
         let process = self.processes.get_mut(&pid)?;
         let result = Regs::from_thread(tid).ok()?.return_value().cast_signed();
         let result = match purpose {
-            Purpose::Wait(deadline) => {
+            Purpose::Wait(Wait {
+                begin,
+                deadline,
+                is_due,
+                ..
+            }) => {
+                let now = self.line.now();
+                thread.credit.settle(now - begin, now.saturating_sub(deadline).max(0));
                 let was_interrupted = result == -i64::from(libc::EINTR) || matches!(-result, ERESTARTNOHAND | 516);
-                let left = deadline.saturating_sub(self.line.time_at(real_now()));
-                waits::report_remainder(&call, left, was_interrupted, &process.memory);
-                thread.interrupted = (was_interrupted || result == -512).then_some((call, deadline));
-                if was_interrupted { -ERESTARTNOHAND } else { result }
+                let timeout = (was_interrupted && is_due).then(|| waits::time_out(&call, &process.memory));
+                let timeout = timeout.flatten();
+                let goes_on = was_interrupted && timeout.is_none();
+                waits::report_remainder(&call, deadline.saturating_sub(now), goes_on, &process.memory);
+                thread.interrupted = (goes_on || result == -512).then_some((call, deadline));
+                timeout.unwrap_or(if goes_on { -ERESTARTNOHAND } else { result })
             }
-            Purpose::Setting(replaced) => replaced.unwrap_or(result),
-            Purpose::Reading => waits::correct_reading(&call, result, &process.memory, &self.parameters),
+            Purpose::Timer(replaced) => replaced.unwrap_or(result),
+            Purpose::Reading => waits::correct_reading(&call, result, &process.memory, &self.line.parameters(&skew)),
             Purpose::OpeningStat => {
                 thread.stat_file = (result >= 0).then_some((result as i32, starts::CALLS_UNTIL_READ));
                 result
@@ -604,11 +641,13 @@ fn filter_call(memory: &File, regs: &Regs) -> Option<Call> {
     Some(Call::new(libc::SYS_seccomp, &[mode, 0, address]))
 }
 
-/// Lets the kernel repeat a call that a stop has ended with EINTR, such as a read from a socket with a timeout.
-fn hide_interruption(tid: i32) -> Result<(), Errno> {
+/// Handles a call that a stop has ended with EINTR. The kernel repeats it, unless it is a wait that is `due`.
+fn end_interruption(tid: i32, due: Option<SocketWait>) -> Result<(), Errno> {
     let regs = Regs::from_thread(tid)?;
-    match regs.has_failed_with(libc::EINTR) {
-        true => regs.with_result(-ERESTARTNOHAND).write_to_thread(tid),
-        false => Ok(()),
-    }
+    let result = match due {
+        Some(wait) if regs.return_value().cast_signed() == -i64::from(libc::EINTR) => wait.error.into(),
+        _ if regs.has_failed_with(libc::EINTR) => ERESTARTNOHAND,
+        _ => return Ok(()),
+    };
+    regs.with_result(-result).write_to_thread(tid)
 }

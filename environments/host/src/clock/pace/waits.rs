@@ -1,8 +1,8 @@
-//! Shortens the timeout of a call that waits, and corrects the readings of clocks that bypass the vDSO.
+//! Reads and replaces the timeout of a call that waits, and corrects the readings of clocks that bypass the vDSO.
 //!
 //! The program's own timeout may be shared or constant, so the call gets a copy below the stack.
 use super::calls::{Call, Origin, Unit, is_paced};
-use super::line::{TimeLine, offset_of, real_now};
+use super::line::{offset_of, real_now};
 use crate::clock::skew_params::{ALL, SkewParams};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -42,24 +42,24 @@ impl Unit {
     }
 }
 
-/// Returns the time of the monotonic clock at which `call` ends. `None` if the call needs no change.
-pub(super) fn deadline(call: &Call, memory: &File, line: &TimeLine) -> Option<i64> {
+/// Returns the time of the monotonic clock at which `call` ends if it begins `now`. `None` if the call needs no change.
+pub(super) fn deadline(call: &Call, memory: &File, now: i64) -> Option<i64> {
     let (position, unit, origin) = call.timeout()?;
     let time = match unit {
         Unit::Millis => i64::from(call.int(position)) * MILLI,
         _ => unit.read(memory, call.arguments[position])?,
     };
     (time > 0).then(|| match origin {
-        Origin::Now => line.time_at(real_now()).saturating_add(time),
+        Origin::Now => now.saturating_add(time),
         Origin::Clock(clock) => time - offset_of(clock),
     })
 }
 
-/// Returns the call that ends at `deadline` on `line`. `scratch` is the address of 16 free bytes.
-pub(super) fn shortened(mut call: Call, deadline: i64, memory: &File, scratch: u64, line: &TimeLine) -> Option<Call> {
+/// Returns the call that ends at the real time `end`. `scratch` is the address of 16 free bytes.
+pub(super) fn until(mut call: Call, end: i64, memory: &File, scratch: u64) -> Option<Call> {
     let (position, unit, origin) = call.timeout()?;
     let now = real_now();
-    let wait = line.real_wait(now, deadline);
+    let wait = end.saturating_sub(now).max(0);
     let time = match origin {
         Origin::Now => wait,
         Origin::Clock(clock) => now + offset_of(clock) + wait,
@@ -72,6 +72,27 @@ pub(super) fn shortened(mut call: Call, deadline: i64, memory: &File, scratch: u
             .ok()?,
     };
     Some(call)
+}
+
+/// Returns the result of a timeout of `call`, which was interrupted. `None` if the kernel must repeat the call for it.
+pub(super) fn time_out(call: &Call, memory: &File) -> Option<i64> {
+    let clear_sets = || {
+        let zeros = vec![0; usize::try_from(call.int(0)).ok()?.min(1 << 20).div_ceil(64) * 8];
+        let mut sets = call.arguments[1..4].iter().filter(|address| **address != 0);
+        sets.try_for_each(|address| memory.write_all_at(&zeros, *address)).ok()
+    };
+    match call.number {
+        libc::SYS_futex => Some(-i64::from(libc::ETIMEDOUT)),
+        libc::SYS_pselect6 => clear_sets().map(|()| 0),
+        libc::SYS_nanosleep
+        | libc::SYS_clock_nanosleep
+        | libc::SYS_epoll_pwait
+        | libc::SYS_epoll_pwait2
+        | libc::SYS_ppoll => Some(0),
+        #[cfg(target_arch = "x86_64")]
+        libc::SYS_epoll_wait | libc::SYS_poll => Some(0),
+        _ => None,
+    }
 }
 
 /// Replaces the real remaining time that the kernel has reported for `call`.

@@ -6,6 +6,7 @@ use super::capture::Packet;
 use super::conversation::{Conversation, Listener};
 use super::reassembly::Reassembly;
 use super::segment::Segment;
+use crate::clock::pace::skipped_here;
 use splitbrain_core::Nanos;
 use splitbrain_wire::{Direction, Unreadable};
 use std::net::SocketAddr;
@@ -48,6 +49,7 @@ struct Streams {
     sent: Reassembly,
     /// `None` until the server has accepted the connection.
     received: Option<Reassembly>,
+    /// The time includes the skipped time, so that the outcome is reported before a short run ends.
     reset_at: Option<Nanos>,
     conversation: Conversation,
 }
@@ -94,7 +96,8 @@ impl Flow {
 
     /// Ends a connection some time after its reset.
     pub fn expire(&mut self, now: Nanos, listener: &mut Listener) {
-        if matches!(&self.state, State::Read(streams) if streams.reset_at.is_some_and(|at| now >= at + LINGER)) {
+        let is_over = |reset| now + skipped_here() >= reset + LINGER;
+        if matches!(&self.state, State::Read(streams) if streams.reset_at.is_some_and(is_over)) {
             self.close(now, listener);
             self.state = State::Reset(false);
         }
@@ -147,7 +150,7 @@ impl Streams {
         if segment.is_reset() {
             // Before the handshake, the client resets what the server remembers of an earlier connection.
             if self.received.is_some() || !packet.is_outgoing {
-                self.reset_at.get_or_insert(packet.latest);
+                self.reset_at.get_or_insert(packet.latest + skipped_here());
             }
             return true;
         }

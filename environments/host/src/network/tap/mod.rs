@@ -38,6 +38,7 @@ pub use reassembly::Reassembly;
 pub use reports::{Report, Reporter, Served};
 pub use segment::Segment;
 
+use crate::clock::pace::skipped_here;
 use crate::linux::threads::spawn_named;
 use crate::network::prober::monotonic_raw_now;
 use crate::network::sockets;
@@ -71,6 +72,8 @@ pub struct TapHandle(Arc<Mutex<State>>);
 struct State {
     capture: Capture,
     reader: Reader,
+    sink: FindingSink,
+    next_expiry: Nanos,
     /// The fault that waits for an answer to lose.
     losing: Option<u32>,
 }
@@ -80,6 +83,20 @@ impl State {
     fn catch_up(&mut self) -> bool {
         let is_empty = self.capture.drain(|packet| self.reader.read(packet));
         self.reader.listener.findings.lost_packets += self.capture.take_losses();
+        is_empty
+    }
+
+    /// Reads the packets, and passes the findings on. Returns `false` if more packets may wait.
+    fn report(&mut self) -> bool {
+        let now = monotonic_raw_now();
+        let is_empty = self.catch_up();
+        let of_hosts = now + skipped_here();
+        if of_hosts >= self.next_expiry {
+            self.reader.expire(now);
+            self.next_expiry = of_hosts + EXPIRY_PERIOD;
+        }
+        let findings = self.reader.listener.findings.take(of_hosts);
+        findings.into_iter().for_each(&*self.sink);
         is_empty
     }
 }
@@ -99,11 +116,13 @@ impl Tap {
         let state = Arc::new(Mutex::new(State {
             capture,
             reader,
+            sink: sink.clone(),
+            next_expiry: Nanos::ZERO,
             losing: None,
         }));
         let weak = Arc::downgrade(&state);
         spawn_named("tap", move || {
-            if catch_unwind(AssertUnwindSafe(|| listen(&weak, &readiness, &*sink))).is_err() {
+            if catch_unwind(AssertUnwindSafe(|| listen(&weak, &readiness))).is_err() {
                 sink(Finding::unread(None, "the tap has crashed".into(), true));
             }
         })?;
@@ -121,6 +140,11 @@ impl Tap {
             let losing = state.losing;
             reports::read(report, losing, &mut state.reader.listener)
         })
+    }
+
+    /// Reports what the host has sent so far, without waiting for the thread of the tap.
+    pub fn flush(&self) {
+        self.0.lock().report();
     }
 
     /// Returns a handle for another thread.
@@ -178,19 +202,9 @@ impl TapHandle {
     }
 }
 
-fn listen(state: &Weak<Mutex<State>>, readiness: &OwnedFd, sink: &dyn Fn(Finding)) {
-    let mut next_expiry = Nanos::ZERO;
+fn listen(state: &Weak<Mutex<State>>, readiness: &OwnedFd) {
     while let Some(handle) = state.upgrade().map(TapHandle) {
-        let now = monotonic_raw_now();
-        let mut state = handle.lock();
-        let is_empty = state.catch_up();
-        if now >= next_expiry {
-            state.reader.expire(now);
-            next_expiry = now + EXPIRY_PERIOD;
-        }
-        let findings = state.reader.listener.findings.take(now);
-        drop(state);
-        findings.into_iter().for_each(sink);
+        let is_empty = handle.lock().report();
         if is_empty {
             std::thread::sleep(PAUSE);
             let _ = poll(&mut [PollFd::new(readiness.as_fd(), PollFlags::POLLIN)], IDLE_MILLIS);

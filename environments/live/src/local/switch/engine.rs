@@ -12,6 +12,7 @@ use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use nix::time::{ClockId as Clock, clock_gettime};
 use splitbrain_core::{Name, Nanos};
+use splitbrain_host::clock::pace::skipped_here;
 use splitbrain_host::network::tap::take_kernel_drop_count;
 use std::fs::File;
 use std::io;
@@ -44,6 +45,8 @@ pub struct SwitchThread {
     epoll: Epoll,
     timer: TimerFd,
     armed: Option<Nanos>,
+    /// Whether a delayed frame was sent since the last call of `catch_up`.
+    has_released: bool,
     wake: Arc<EventFd>,
 }
 
@@ -80,6 +83,7 @@ impl SwitchThread {
             epoll,
             timer,
             armed: None,
+            has_released: false,
             wake,
         })
     }
@@ -112,6 +116,13 @@ impl SwitchThread {
         }
     }
 
+    /// See [`super::Switch::catch_up`].
+    pub fn catch_up(&mut self) -> (bool, Option<Nanos>) {
+        self.release();
+        let next = self.fabric.next_send_time().map(|time| time - now());
+        (std::mem::take(&mut self.has_released), next)
+    }
+
     /// Returns the number of frames that the kernel dropped at each port because this thread was too slow.
     pub fn frames_dropped_by_kernel(&mut self) -> Vec<(Name, u64)> {
         for (sum, port) in self.overruns.iter_mut().zip(&self.ports) {
@@ -128,6 +139,7 @@ impl SwitchThread {
 
     fn release(&mut self) {
         let now = now();
+        self.has_released |= self.fabric.next_send_time().is_some_and(|time| time <= now);
         let ports = &self.ports;
         let pcap = &mut self.pcap;
         self.fabric
@@ -160,6 +172,7 @@ impl SwitchThread {
     fn arm(&mut self) -> io::Result<()> {
         let flush = self.pcap.iter().filter_map(Pcap::flush_deadline);
         let deadline = self.fabric.next_send_time().into_iter().chain(flush).min();
+        let deadline = deadline.map(|time| time - skipped_here());
         if deadline == self.armed {
             return Ok(());
         }
@@ -209,8 +222,8 @@ fn deliver(now: Nanos, ports: &[OwnedFd], pcap: &mut [Pcap<File>], dst: usize, f
     taken
 }
 
-/// Returns the current time of the monotonic clock. The switch's timer uses the same clock.
+/// Returns the time of the monotonic clock, plus the time that the hosts have skipped.
 pub fn now() -> Nanos {
     let t = clock_gettime(Clock::CLOCK_MONOTONIC).expect("Linux has a monotonic clock");
-    Nanos(t.tv_sec() as u64 * 1_000_000_000 + t.tv_nsec() as u64)
+    Nanos(t.tv_sec() as u64 * 1_000_000_000 + t.tv_nsec() as u64) + skipped_here()
 }

@@ -42,7 +42,7 @@ pub use socket::open_port;
 use engine::{SwitchTask, SwitchThread};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::signal::SigSet;
-use splitbrain_core::{Link, Name, TrafficShape};
+use splitbrain_core::{Link, Name, Nanos, TrafficShape};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -146,6 +146,12 @@ impl Switch {
             };
             links.into_iter().map(faults).collect()
         })?
+    }
+
+    /// Sends the delayed frames that a jump of the clock has made due. Returns whether one was sent since the last
+    /// call, and the time until the next one is due.
+    pub fn catch_up(&self) -> io::Result<(bool, Option<Nanos>)> {
+        self.ask(SwitchThread::catch_up)
     }
 
     /// Returns the counters of all links, sorted by sender and receiver.

@@ -24,7 +24,7 @@ pub(crate) struct KnownScenario {
     /// Outages or failovers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     seconds: Vec<f64>,
-    /// Whether the times were measured at a higher speed.
+    /// Whether the times were measured in skipped time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     fast: bool,
 }

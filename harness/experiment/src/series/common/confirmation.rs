@@ -3,14 +3,16 @@
 //! The history of a run proves most anomalies, so their confirmation only tells whether the episode is enough. The
 //! exception is a time bound that was exceeded while the machine was overloaded. Such a *doubtful* violation counts
 //! only if a fresh cluster shows it too.
-use super::repeats::TRIES;
 use crate::error::Error;
 use crate::series::executor::{FinishedRun, FreshRuns};
 use splitbrain_core::{Plan, Validity};
 use splitbrain_search::statistics::ReproductionRate;
 use splitbrain_search::{Finding, FindingKind, plan_of_episode};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
+
+/// Maximum number of fresh clusters that try to show a finding again.
+const TRIES: u32 = 2;
 
 /// A run, and what the repetitions of its episodes have shown.
 pub struct Confirmed {
@@ -19,10 +21,8 @@ pub struct Confirmed {
     pub rates: BTreeMap<FindingKind, ReproductionRate>,
     /// The repetitions that had an anomaly.
     pub repetitions: Vec<(Plan, FinishedRun)>,
-    /// Doubtful violations, and findings at speed, that no repetition has shown. They were removed from `run`.
+    /// Doubtful violations that no repetition has shown. They were removed from `run`.
     pub doubts: Vec<Finding>,
-    /// The run that had the doubts, if its repetition has replaced it as `run`.
-    pub doubted: Option<FinishedRun>,
     /// Whether `run` must be stored, even if it shows nothing new.
     pub is_needed: bool,
     /// What the run proves about each row that has shared its cluster.
@@ -36,7 +36,6 @@ impl From<FinishedRun> for Confirmed {
             rates: BTreeMap::new(),
             repetitions: Vec::new(),
             doubts: Vec::new(),
-            doubted: None,
             is_needed: false,
             parts: Vec::new(),
         }
@@ -45,7 +44,7 @@ impl From<FinishedRun> for Confirmed {
 
 impl Confirmed {
     /// Repeats the whole plan of a run that has doubtful violations.
-    pub fn settle_doubts(mut self, plan: &Plan, fresh: impl FreshRuns) -> Result<Confirmed, Error> {
+    fn settle_doubts(mut self, plan: &Plan, fresh: impl FreshRuns) -> Result<Confirmed, Error> {
         let again = fresh.confirm(plan, &self.run.observation.doubtful, TRIES)?;
         let rates = again.rates;
         let was_repeated = again.runs.iter().any(FinishedRun::can_refute);
@@ -82,11 +81,35 @@ impl Confirmed {
     }
 }
 
-/// The kinds of anomaly that a search has seen without doubt. They need no confirmation.
 #[derive(Default)]
-pub struct Confirmer(Mutex<BTreeSet<FindingKind>>);
+pub struct Confirmer {
+    /// The kinds of anomaly that a search has seen without doubt. They need no confirmation.
+    known: Mutex<BTreeSet<FindingKind>>,
+    /// The doubtful violations of rows that a fresh cluster has shown again, each with the causes of its run.
+    repeated: Mutex<BTreeSet<(FindingKind, Vec<String>)>>,
+}
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().expect("no thread panics while it holds the lock")
+}
 
 impl Confirmer {
+    /// Repeats the run of a row if it has a doubtful violation that no row with the same causes has repeated.
+    pub fn confirm_row(&self, plan: &Plan, mut run: FinishedRun, fresh: impl FreshRuns) -> Result<Confirmed, Error> {
+        let causes = run.causes();
+        run.observation.doubtful.retain(|kind| {
+            let root = run.consequences.cause_of(kind).unwrap_or(kind);
+            causes.is_empty() || !lock(&self.repeated).contains(&(root.clone(), causes.clone()))
+        });
+        if run.observation.doubtful.is_empty() {
+            return Ok(run.into());
+        }
+        let confirmed = Confirmed::from(run).settle_doubts(plan, fresh)?;
+        let hits = confirmed.rates.iter().filter(|(_, rate)| rate.hits > 0);
+        lock(&self.repeated).extend(hits.map(|(kind, _)| (kind.clone(), causes.clone())));
+        Ok(confirmed)
+    }
+
     /// Repeats the episodes of the new findings of a run.
     pub fn confirm(&self, plan: &Plan, mut confirmed: Confirmed, fresh: impl FreshRuns) -> Result<Confirmed, Error> {
         if !plan.has_episodes() {
@@ -106,7 +129,7 @@ impl Confirmer {
                 .repetitions
                 .extend(with_anomaly.map(|run| (alone.clone(), run)));
         }
-        let mut known = self.0.lock().expect("no thread panics while it holds the lock");
+        let mut known = lock(&self.known);
         let hits = confirmed.rates.iter().filter(|(_, rate)| rate.hits > 0);
         known.extend(hits.map(|(kind, _)| kind.clone()));
         let was_repeated = !repeated.is_empty() && !repeated.contains(&false);
@@ -116,7 +139,7 @@ impl Confirmer {
 
     /// Returns the kinds that need a confirmation. Brief overlaps, and consequences of other anomalies, need none.
     fn new_kinds_by_episode(&self, run: &FinishedRun) -> BTreeMap<u32, Vec<FindingKind>> {
-        let mut known = self.0.lock().expect("no thread panics while it holds the lock");
+        let mut known = lock(&self.known);
         let mut episodes = BTreeMap::<u32, Vec<FindingKind>>::new();
         for finding in &run.observation.findings {
             let kind = &finding.kind;

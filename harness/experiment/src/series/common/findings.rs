@@ -78,18 +78,13 @@ impl Findings {
             rates,
             repetitions,
             mut doubts,
-            doubted,
             is_needed,
             ..
         } = confirmed;
         let mut new = search.record_observation(plan, &run.observation);
         self.outcome.episodes += run.observation.episode_count() as u64;
         doubts.retain(|doubt| self.outcome.doubts.iter().all(|known| known.kind != doubt.kind));
-        let doubted = match doubted.filter(|_| !doubts.is_empty()) {
-            Some(fast) => runs.persist_run(plan, fast.folder)?.map(|dir| dir.path),
-            None => None,
-        };
-        let is_needed = is_needed || (!doubts.is_empty() && doubted.is_none());
+        let is_needed = is_needed || !doubts.is_empty();
         let lead = run
             .lead
             .clone()
@@ -109,7 +104,7 @@ impl Findings {
         self.outcome.doubts.extend(doubts.into_iter().map(|finding| Doubt {
             kind: finding.kind,
             title: finding.title,
-            run: doubted.clone().or_else(|| folder.clone()),
+            run: folder.clone(),
         }));
         self.confirmations.extend(rates);
         for (plan, mut run) in repetitions {
@@ -117,9 +112,7 @@ impl Findings {
             let Observation { findings, doubtful, .. } = &mut run.observation;
             findings.retain(|finding| self.examples.contains_key(&finding.kind) || !doubtful.contains(&finding.kind));
             let more = search.record_new_findings(&run.observation);
-            // A confirmation that has ended at its proof is the only evidence at real speed.
-            let is_proof = run.was_cut_short && !run.observation.findings.is_empty();
-            self.keep(search.summary.runs, runs, &plan, run, &more, is_proof)?;
+            self.keep(search.summary.runs, runs, &plan, run, &more, false)?;
             new.extend(more);
         }
         Ok(Recorded { new, folder })

@@ -1,8 +1,7 @@
 //! Estimates the time that a scorecard still needs.
 //!
 //! The *work* of a run is the time that passes for the system. The finished runs tell how much real time a unit of it
-//! takes, and how many runs the machine carries. Confirmations run beside them, and count only if they end later.
-use super::acceleration::Proofs;
+//! takes, and how many runs the machine carries. Repetitions run beside them, and count only if they end later.
 use splitbrain_core::Nanos;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,7 +17,7 @@ pub struct Forecast {
     active: BTreeMap<Option<u64>, (Instant, Nanos)>,
     /// Real time and work of the finished runs.
     finished: (Duration, Nanos),
-    /// Start and expected duration of the runs that are repeated because they have failed or are doubtful.
+    /// Start and expected duration of the runs that are repeated because they are doubtful.
     retries: BTreeMap<Option<u64>, (Instant, Nanos)>,
 }
 
@@ -59,7 +58,7 @@ impl Forecast {
     }
 
     /// `waiting` has the work of each run that has not started.
-    pub fn left(&self, waiting: &[Nanos], proofs: &Proofs, now: Instant) -> Duration {
+    pub fn left(&self, waiting: &[Nanos], now: Instant) -> Duration {
         let (time, work) = self.finished;
         let elapsed = now - self.began;
         if work == Nanos::ZERO {
@@ -77,12 +76,11 @@ impl Forecast {
         let width = f64::midpoint(busy.div_duration_f64(elapsed), self.width() as f64).max(1.0);
         // The last run goes on while the other clusters are idle.
         let rows = times.clone().sum::<f64>() / width + waiting.last().map_or(0.0, cost) * (1.0 - 1.0 / width) / 2.0;
-        let proofs = proofs
-            .active
-            .iter()
-            .chain(self.retries.values())
+        let retries = self
+            .retries
+            .values()
             .map(|(start, time)| remainder(time.as_secs_f64(), now - *start));
-        Duration::from_secs_f64(times.chain(proofs).fold(rows, f64::max).max(1.0))
+        Duration::from_secs_f64(times.chain(retries).fold(rows, f64::max).max(1.0))
     }
 }
 
@@ -91,22 +89,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_estimate_follows_the_finished_runs_and_the_confirmations() {
+    fn the_estimate_follows_the_finished_runs_and_the_repetitions() {
         let began = Instant::now();
         let work = Nanos::secs(100);
-        let mut proofs = Proofs::default();
         let mut forecast = Forecast::new(Nanos::secs(50), began);
         let at = |time| began + Duration::from_secs(time);
         (0..2).for_each(|seed| forecast.start(Some(seed), work, at(0)));
-        assert_eq!(forecast.left(&[work; 10], &proofs, at(5)).as_secs(), 45);
-        assert_eq!(forecast.left(&[work; 10], &proofs, at(30)).as_secs(), 150);
+        assert_eq!(forecast.left(&[work; 10], at(5)).as_secs(), 45);
+        assert_eq!(forecast.left(&[work; 10], at(30)).as_secs(), 150);
         for seed in 0..2 {
             forecast.end(Some(seed), at(40));
             forecast.start(Some(seed + 2), work, at(40));
         }
         // Ten runs of 40 s remain for two clusters.
-        assert_eq!(forecast.left(&[work; 8], &proofs, at(40)).as_secs(), 210);
-        proofs.active.push((at(30), Nanos::secs(300)));
-        assert_eq!(forecast.left(&[work; 8], &proofs, at(40)).as_secs(), 290);
+        assert_eq!(forecast.left(&[work; 8], at(40)).as_secs(), 210);
+        forecast.start_retry(Some(0), Nanos::secs(300), at(30));
+        assert_eq!(forecast.left(&[work; 8], at(40)).as_secs(), 290);
     }
 }

@@ -1,17 +1,14 @@
 //! What tests, searches and repeated runs share. Nothing here knows which of them it serves.
-mod acceleration;
 pub mod confirmation;
 mod corpus_name;
 pub mod execution;
 pub mod files;
 pub mod findings;
-mod follow_up;
 mod forecast;
 pub mod groups;
 pub mod options;
 pub mod pool;
 pub mod preparation;
-mod proven;
 pub mod repeats;
 pub mod scenarios;
 pub mod session;

@@ -1,13 +1,9 @@
 //! Executes runs on real hosts. A run starts as soon as the machine has room, and a [`Supplier`] decides which one.
 //!
-//! The thread of a run also confirms its new findings (`follow_up`). A thread that waits for a confirmation has no
-//! cluster, and a cluster at real speed is mostly idle, so further runs start beside both.
-use super::acceleration::Accelerator;
+//! The thread of a run also confirms its new findings (`confirmation`).
 use super::confirmation::{Confirmed, Confirmer};
-use super::follow_up::FollowUp;
 use super::forecast::Forecast;
 use super::groups::{Member, split};
-use super::repeats::Role;
 use super::scenarios::Setting;
 use super::session::{Budget, RunFinishedCallback};
 use super::summary::Unconfirmed;
@@ -17,30 +13,31 @@ use crate::harness::progress::Progress;
 use crate::series::executor::admission::{Demand, available_cpu_count, other_load};
 use crate::series::executor::scheduler::{Queue, Room, schedule};
 use crate::series::executor::{FinishedRun, RunExecutor, Viewer};
-use splitbrain_core::{FaultKind, Nanos, Plan};
-use splitbrain_search::Search;
+use splitbrain_core::speed::Speed;
+use splitbrain_core::{FaultKind, Nanos, Plan, Severity};
 use splitbrain_search::product::Selection;
+use splitbrain_search::{Finding, Search};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Time over which the load is measured before one more run starts. The load of a run comes in bursts.
 pub const LOAD_INTERVAL: Duration = Duration::from_millis(1500);
-/// Time for which a confirmation costs as much as another cluster, because its programs start.
-const START: Duration = Duration::from_secs(15);
 /// Load of other programs, for each processor, that the user is told about.
 const NOTABLE_LOAD: f64 = 0.5;
 
 /// What all runs on real hosts share.
-pub struct Hosts<'a> {
+pub struct Hosts {
     pub setting: Setting,
     pub timetable: Timetable,
-    pub accelerator: Arc<Accelerator<'a>>,
+    /// Findings of this severity fail the series.
+    pub fails_from: Severity,
     /// The first finding of each kind that has stayed unconfirmed in its run.
     pub unconfirmed: Vec<Unconfirmed>,
 }
 
-impl Hosts<'_> {
+impl Hosts {
     fn note_unconfirmed(&mut self, Confirmed { run, doubts, .. }: &Confirmed, is_of_group: bool) {
         self.unconfirmed
             .retain(|earlier| !earlier.is_of_group || doubts.iter().all(|doubt| doubt.kind != earlier.kind));
@@ -64,7 +61,6 @@ pub enum Purpose {
     Row {
         index: usize,
         scenario: String,
-        is_fault_free: bool,
         /// Whether its first finding is reported before the run ends.
         has_previews: bool,
     },
@@ -96,8 +92,8 @@ pub trait Supplier {
 }
 
 /// The state of the runs, as a [`Supplier`] sees it.
-pub struct Pool<'a, 'h, 'c> {
-    pub hosts: &'a mut Hosts<'h>,
+pub struct Pool<'a, 'c> {
+    pub hosts: &'a mut Hosts,
     pub budget: &'a Budget<'a>,
     pub search: &'a mut Search,
     pub runs: &'a RunExecutor<'a>,
@@ -116,7 +112,7 @@ pub fn is_basic(kind: &FaultKind) -> bool {
     matches!(kind, FaultKind::Partition | FaultKind::Kill | FaultKind::Pause)
 }
 
-impl Pool<'_, '_, '_> {
+impl Pool<'_, '_> {
     pub fn forecast(&self) -> MutexGuard<'_, Forecast> {
         lock(self.forecast)
     }
@@ -138,13 +134,13 @@ impl Pool<'_, '_, '_> {
     }
 }
 
-struct Supply<'s, 'a, 'h, 'c> {
+struct Supply<'s, 'a, 'c> {
     supplier: &'s mut dyn Supplier,
-    pool: Pool<'a, 'h, 'c>,
+    pool: Pool<'a, 'c>,
     other_load: f64,
 }
 
-impl Queue for Supply<'_, '_, '_, '_> {
+impl Queue for Supply<'_, '_, '_> {
     type Job = Job;
     type Output = Output;
 
@@ -154,13 +150,11 @@ impl Queue for Supply<'_, '_, '_, '_> {
             return None;
         }
         let (max_delay, interval) = self.supplier.peek(&self.pool)?;
-        let proofs = hosts.accelerator.proofs();
-        let fault_free = proofs.active.iter().filter(|(start, _)| start.elapsed() > START);
         Some(match runs.max_jobs() {
-            Some(jobs) => Room::Among(jobs + proofs.waiting),
+            Some(jobs) => Room::Among(jobs),
             None => Room::ByLoad(Demand {
                 usual: runs.jobs,
-                idle: proofs.waiting + fault_free.count().min(runs.jobs),
+                is_skipping: runs.speed.of(&hosts.setting.header.plan) == Speed::Auto,
                 other_load: self.other_load,
                 max_delay: max_delay.min(hosts.setting.header.max_scheduling_delay()),
                 interval,
@@ -190,6 +184,13 @@ impl Queue for Supply<'_, '_, '_, '_> {
     }
 }
 
+/// Returns the findings of a run that count, and that follow from no other one.
+fn own_findings(run: &FinishedRun, fails_from: Severity) -> impl Iterator<Item = &Finding> {
+    run.observation.findings.iter().filter(move |finding| {
+        (!finding.kind.brief || fails_from == Severity::Hazard) && run.consequences.cause_of(&finding.kind).is_none()
+    })
+}
+
 /// Executes runs until `supplier` has no more, until `budget` is used up, or until the user interrupts them. Returns
 /// the largest number of runs that were active at the same time.
 pub fn run_on_hosts(
@@ -201,7 +202,8 @@ pub fn run_on_hosts(
 ) -> Result<usize, Error> {
     let deadline = hosts.timetable.deadline;
     let confirmer = Confirmer::default();
-    let accelerator = hosts.accelerator.clone();
+    let fails_from = hosts.fails_from;
+    let has_previewed = AtomicBool::new(false);
     let forecast = &Mutex::new(Forecast::new(supplier.estimate(hosts, runs), Instant::now()));
     let other_load = if runs.follows_load { other_load() } else { 0.0 };
     if other_load >= NOTABLE_LOAD {
@@ -223,54 +225,52 @@ pub fn run_on_hosts(
         other_load,
     };
     let most = schedule(&mut queue, &runs.harness.cancellation, |(plan, purpose), stop| {
-        let (scenario, is_fault_free, has_previews) = match purpose {
+        let (scenario, has_previews) = match purpose {
             Purpose::Row {
+                scenario, has_previews, ..
+            } => (scenario.as_str(), *has_previews),
+            _ => ("", false),
+        };
+        let announce = |finding: &Finding, causes: &[String]| {
+            runs.harness.report(Progress::Unconfirmed {
                 scenario,
-                is_fault_free,
-                has_previews,
-                ..
-            } => (scenario.as_str(), *is_fault_free, *has_previews),
-            _ => ("", false, false),
+                finding,
+                causes,
+            });
         };
-        let labelled = |run: FinishedRun| FinishedRun {
-            scenario: scenario.into(),
-            is_fault_free,
-            ..run
+        // The first finding of a scorecard is shown while its run is active. A cause needs the whole run.
+        let view: Viewer = &|preview| {
+            let first = own_findings(preview, fails_from).next();
+            let is_late = has_previewed.fetch_or(first.is_some(), Ordering::Relaxed);
+            first.filter(|_| !is_late).inspect(|finding| announce(finding, &[]));
+            first.is_none() && !is_late
         };
-        let announce: Viewer = &|preview| accelerator.announce_first(scenario, preview);
-        let run = runs.try_on_hosts(&accelerator.fast(plan), stop, has_previews.then_some(announce));
+        let run = runs.try_on_hosts(plan, stop, has_previews.then_some(view));
         lock(forecast).end(plan.seed, Instant::now());
-        let Some(run) = run?.map(labelled) else { return Ok(None) };
-        accelerator.announce(&run);
-        let has_time = || deadline.is_none_or(|end| Instant::now() < end);
+        let Some(run) = run? else { return Ok(None) };
         let duration = Nanos::from(run.duration);
-        let at_real_speed = Nanos::from(run.duration) + run.observation.faults_phase();
-        let fresh = |again: &Plan, viewer: Option<Viewer>| {
-            if viewer.is_none() && !scenario.is_empty() {
-                let time = if accelerator.pacing.is_some() && again == plan {
-                    at_real_speed
-                } else {
-                    duration
-                };
-                lock(forecast).start_retry(plan.seed, time, Instant::now());
-            }
-            let run = has_time().then(|| runs.try_on_hosts(again, stop, viewer).ok().flatten());
+        let fresh = |again: &Plan| {
+            lock(forecast).start_retry(plan.seed, duration, Instant::now());
+            let has_time = deadline.is_none_or(|end| Instant::now() < end);
+            let run = has_time.then(|| runs.try_on_hosts(again, stop, None).ok().flatten());
             lock(forecast).end(plan.seed, Instant::now());
-            run?.map(labelled)
+            run?
         };
-        let (role, parts) = match purpose {
-            Purpose::Row { .. } => (Role::Row, Vec::new()),
-            Purpose::Group(members) => (Role::Group, split(runs.harness, plan, &run, members)),
-            Purpose::Exploration(_) => (Role::Exploration, Vec::new()),
-        };
-        let follow_up = FollowUp {
-            accelerator: &accelerator,
-            confirmer: &confirmer,
-            plan,
-            fresh: &fresh,
-        };
-        let confirmed = follow_up.settle(role, run)?;
-        Ok(Some(Confirmed { parts, ..confirmed }))
+        if !matches!(purpose, Purpose::Row { .. }) {
+            let doubtful = own_findings(&run, fails_from).find(|found| run.observation.doubtful.contains(&found.kind));
+            doubtful.inspect(|finding| announce(finding, &run.causes()));
+        }
+        Ok(Some(match purpose {
+            Purpose::Row { .. } => confirmer.confirm_row(plan, run, fresh)?,
+            Purpose::Exploration(_) => confirmer.confirm(plan, run.into(), fresh)?,
+            // Its rows run again instead, each alone.
+            Purpose::Group(members) => {
+                let parts = split(runs.harness, plan, &run, members);
+                let mut confirmed = Confirmed { parts, ..run.into() };
+                confirmed.set_doubts_aside(false, |_| false);
+                confirmed
+            }
+        }))
     })?;
     Ok(if runs.follows_load { most } else { most.min(runs.jobs) })
 }

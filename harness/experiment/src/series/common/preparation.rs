@@ -1,5 +1,4 @@
 //! What `test` and `search` prepare before their first run.
-use super::acceleration::Accelerator;
 use super::execution::execute_runs;
 use super::files::CorpusFiles;
 use super::findings::Explored;
@@ -14,14 +13,13 @@ use crate::harness::progress::Progress;
 use crate::harness::shard::Shard;
 use crate::runs::run;
 use crate::series::executor::RunExecutor;
-use splitbrain_core::speed::Speed;
 use splitbrain_core::{Nanos, Plan, seed};
 use splitbrain_runner::run_store;
 use splitbrain_search::Search;
 use std::time::{Instant, SystemTime};
 
 pub struct Series<'a> {
-    /// The plan with the faults, the check of the standbys and the speed that the user has written.
+    /// The plan with the faults and the check of the standbys that the user has written.
     pub written: Plan,
     /// The plan with those of the series, and with its seed.
     pub plan: Plan,
@@ -50,7 +48,7 @@ impl<'a> Series<'a> {
             .iter()
             .try_for_each(|files| files.read_into(&mut search.corpus))?;
         Ok(Series {
-            runs: RunExecutor::new(harness, &plan, options.jobs, &options.fail_on)?,
+            runs: RunExecutor::new(harness, &plan, options.jobs, &options.fail_on)?.skipping(),
             written,
             plan,
             options,
@@ -61,19 +59,15 @@ impl<'a> Series<'a> {
         })
     }
 
-    /// Without `proves_each_kind`, hazards need no proof at real speed once a violation has one.
-    pub fn hosts(&self, proves_each_kind: bool) -> Result<Hosts<'a>, Error> {
+    pub fn hosts(&self) -> Result<Hosts, Error> {
         let harness = self.runs.harness;
         let plan = &self.plan;
         let setting = Setting::new(plan, harness.registry.system_of(plan)?.as_ref());
-        let timeout = setting.header.failure_timeout();
-        let fails_from = self.options.fail_on.min_severity();
-        let mut accelerator = Accelerator::new(harness, &self.written, plan, timeout, fails_from);
-        accelerator.proves_each_kind = proves_each_kind;
         let deadline = self.options.time.and_then(|time| self.began.checked_add(time.into()));
         Ok(Hosts {
-            timetable: Timetable::new(deadline, plan, &setting.stage, self.runs.jobs).at_speed(accelerator.pacing),
-            accelerator: accelerator.into(),
+            timetable: Timetable::new(deadline, plan, &setting.stage, self.runs.jobs)
+                .at_speed(self.runs.speed.of(plan)),
+            fails_from: self.options.fail_on.min_severity(),
             setting,
             unconfirmed: Vec::new(),
         })
@@ -133,10 +127,6 @@ fn complete(harness: &Harness, written: &Plan, options: &SeriesOptions) -> Resul
         check_standbys: written.check_standbys,
         ..plan.clone()
     };
-    if plan.speed.is_some() {
-        // Only the accelerator gives a run a speed, so that shrinking and stored schedules have the real one.
-        plan.speed = Some(Speed::REAL);
-    }
     let seed = plan.seed.unwrap_or_else(run::random_seed);
     let seed = options
         .shard

@@ -30,7 +30,7 @@ pub struct StoredFinding {
     pub minimal: Option<ShrunkSchedule>,
 }
 
-/// A finding at a higher speed, or a violation of a time bound on an overloaded machine, which no fresh cluster has
+/// A violation of a time bound on an overloaded machine, which no fresh cluster has
 /// shown again.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Doubt {

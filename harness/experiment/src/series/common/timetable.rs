@@ -4,7 +4,7 @@
 //! episode after the deadline are stopped, which leaves the other half for their healing. The first runs start in any
 //! case, so that a very short search has a result.
 use crate::series::executor::{FinishedRun, RunExecutor};
-use splitbrain_core::speed::Pacing;
+use splitbrain_core::speed::Speed;
 use splitbrain_core::{Environment, Nanos, Plan};
 use splitbrain_search::scenario::Stage;
 use splitbrain_search::series::episode_ends;
@@ -16,10 +16,10 @@ const START_AND_END: Nanos = Nanos::secs(3);
 const MIN_TIME: Duration = Duration::from_millis(500);
 /// What containers add to the start and the end of a cluster.
 const START_OF_CONTAINERS: Nanos = Nanos::secs(10);
-/// Real time of a failure timeout from which a run at speed mostly waits.
-const LONG_WAIT: Nanos = Nanos::secs(10);
-/// Real time of a failure timeout in a run that skips its waits, including a share of the ticks.
-const SKIPPED_TIMEOUT: Nanos = Nanos::secs(6);
+/// Real time of a failure timeout in a run that skips idle time, before the first run has ended.
+const SKIPPED_TIMEOUT: Nanos = Nanos::millis(400);
+/// The same in a run with a schedule, including a share of the ticks.
+const SCHEDULE_TIMEOUT: Nanos = Nanos::secs(6);
 
 fn scaled(time: Nanos, factor: f64) -> Nanos {
     Nanos((time.0 as f64 * factor) as u64)
@@ -56,15 +56,19 @@ impl Timetable {
             free_starts: jobs,
         };
         match stage.skips_waits {
-            true => real.faster(stage.timeout.as_secs_f64() / SKIPPED_TIMEOUT.as_secs_f64()),
+            true => real.faster(stage.timeout.as_secs_f64() / SCHEDULE_TIMEOUT.as_secs_f64()),
             false => real,
         }
     }
 
-    /// Expects runs whose time is faster. Until the first one has ended, they reach half of their highest speed.
-    pub fn at_speed(self, pacing: Option<Pacing>) -> Timetable {
-        let Some(pacing) = pacing else { return self };
-        self.faster(f64::from(pacing.top.div_ceil(2)))
+    /// Expects runs with this speed.
+    pub fn at_speed(self, speed: Speed) -> Timetable {
+        let expected = self.timeout.as_secs_f64() / SKIPPED_TIMEOUT.as_secs_f64();
+        let factor = match speed {
+            Speed::Auto => expected,
+            Speed::Fixed(most) => expected.min(most.into()),
+        } / self.speed;
+        if factor > 1.0 { self.faster(factor) } else { self }
     }
 
     fn faster(self, speed: f64) -> Timetable {
@@ -76,7 +80,7 @@ impl Timetable {
                 .and_then(|end| end.checked_add(Duration::from(episode) / 2)),
             overhead: (real(self.overhead.0 + self.timeout), 0),
             episode,
-            speed,
+            speed: self.speed * speed,
             ..self
         }
     }
@@ -90,7 +94,7 @@ impl Timetable {
             .map(|plan| scaled(self.faults_phase(plan), 1.0 / self.speed));
         let sum = times.clone().fold(overhead * clusters as u64, |sum, time| sum + time);
         // If runs mostly wait, the machine has room for more of them.
-        let waits = self.speed == 1.0 || scaled(self.timeout, 1.0 / self.speed) > LONG_WAIT;
+        let waits = self.speed == 1.0;
         let has_room = runs.follows_load && waits && !has_containers;
         let width = runs.jobs as u64 * if has_room { 3 } else { 1 };
         Nanos(sum.0 / width).max(times.max().unwrap_or_default() + overhead)
@@ -165,10 +169,7 @@ impl Timetable {
             let faults = scaled(run.observation.faults_phase(), 1.0 / run.speed.mean());
             let (mean, runs) = self.overhead;
             let outside = run.duration.saturating_sub(faults.into());
-            // A confirmation says nothing about the next runs.
-            if run.speed.real_until.is_none_or(|until| until == Nanos::ZERO) {
-                self.speed += (run.speed.mean() - self.speed) / (runs + 2) as f64;
-            }
+            self.speed += (run.speed.mean() - self.speed) / (runs + 2) as f64;
             self.overhead = (Nanos((mean.0 * runs + Nanos::from(outside).0) / (runs + 1)), runs + 1);
         }
     }

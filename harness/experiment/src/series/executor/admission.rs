@@ -90,8 +90,8 @@ pub fn other_load() -> f64 {
 pub struct Demand {
     /// Number of clusters that need no idle processor time.
     pub usual: usize,
-    /// Number of the active jobs that only wait, and do not count as clusters.
-    pub idle: usize,
+    /// Whether the runs skip idle time. They then use all processor time that they get, whatever their number.
+    pub is_skipping: bool,
     /// The result of [`other_load`].
     pub other_load: f64,
     /// Longest scheduling delay that the run tolerates.
@@ -167,17 +167,20 @@ impl LoadLimiter {
         })
     }
 
-    /// Returns whether another run may start beside the `active` jobs. The caller should ask several times per second.
-    pub fn admit(&mut self, demand: Demand, active: usize) -> bool {
-        let clusters = active.saturating_sub(demand.idle);
+    /// Returns whether another run may start beside these `clusters`. The caller should ask several times per second.
+    pub fn admit(&mut self, demand: Demand, clusters: usize) -> bool {
         let now = Instant::now();
         let usage = MachineUsage::read();
         let (sampled, earlier) = std::mem::replace(&mut self.last_sample, (now, usage));
         let threads = (run_queue() - demand.other_load).max(0.0);
         let busy = 1.0 - usage.idle_share_since(&earlier);
         self.cost.add(threads, busy, clusters, (now - sampled).min(BURST / 4));
-        let can_wait = active > 0 && self.cost.has_burst() && now < self.last_decision + PATIENCE;
-        let is_needed = clusters < demand.usual.clamp(1, MIN_CLUSTERS) && !can_wait;
+        let can_wait = clusters > 0 && self.cost.has_burst() && now < self.last_decision + PATIENCE;
+        let least = match demand.is_skipping {
+            true => available_cpu_count() as usize + 1,
+            false => demand.usual.clamp(1, MIN_CLUSTERS),
+        };
+        let is_needed = clusters < least && !can_wait;
         let first_intervals = if demand.usual > 0 { FIRST_INTERVALS } else { 0 };
         let due = (self.began + demand.interval * first_intervals).max(self.last_decision + demand.interval);
         if !is_needed && (now < due || !self.cost.allows(clusters + 1)) {

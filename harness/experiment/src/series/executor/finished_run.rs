@@ -15,7 +15,7 @@ use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
-use splitbrain_elections::{IDLE_CLOCK_JUMPS, STEPS, proven_at_any_speed};
+use splitbrain_elections::{IDLE_CLOCK_JUMPS, STEPS};
 use splitbrain_report::causes::{CauseKind, Reading, diagnose};
 use splitbrain_search::{Finding, FindingKind, Observation};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,8 +62,6 @@ pub struct FinishedRun {
     /// What a run on real hosts shows about causes.
     pub reading: Reading,
     pub speed: SpeedLog,
-    /// Kinds of finding that slowness cannot explain.
-    pub at_any_speed: Vec<FindingKind>,
     /// Findings that need a repetition, which has not ended. They were removed from `observation`.
     pub unconfirmed: Vec<Finding>,
     /// Whether a run on real hosts was aborted.
@@ -73,10 +71,6 @@ pub struct FinishedRun {
     pub before_faults: Vec<FindingKind>,
     /// The steps that the replicas have taken.
     pub steps: Learned,
-    /// The row of a scorecard that the run is for. It is empty for a run of several rows, or of none.
-    pub scenario: String,
-    /// Whether this is the row without faults.
-    pub is_fault_free: bool,
 }
 
 impl FinishedRun {
@@ -126,14 +120,11 @@ impl FinishedRun {
             validity_without_idle_kinds: None,
             reading: Reading::default(),
             speed: SpeedLog::default(),
-            at_any_speed: Vec::new(),
             unconfirmed: Vec::new(),
             was_cut_short: false,
             remarks: Vec::new(),
             before_faults: Vec::new(),
             steps: Learned::default(),
-            scenario: String::new(),
-            is_fault_free: false,
             effects: BTreeMap::new(),
             crashes: Vec::new(),
             folder: None,
@@ -216,24 +207,12 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
             verdict.total_anomalies == verdict.anomalies.len() as u64 && own.all(|anomaly| anomaly.to < fault.time)
         })
     };
-    let proven = proven_at_any_speed(&judged.history.header, &judged.history.events, verdicts);
-    let is_proven = |kind: &FindingKind| {
-        proven
-            .iter()
-            .any(|(name, anomaly)| *name == kind.checker && anomaly.severity == kind.severity)
-    };
     let is_lead = |verdict: &&Verdict| {
         verdict.validity == Validity::Unknown && verdict.checker != COVERAGE && !is_untested(verdict)
     };
     let lead = verdicts.iter().find(is_lead).filter(|_| has_begun(RunPhase::End));
     Ok(FinishedRun {
         lead: lead.map(|verdict| format!("{}: {}", verdict.checker, verdict.summary)),
-        at_any_speed: observation
-            .findings
-            .iter()
-            .map(|finding| finding.kind.clone())
-            .filter(is_proven)
-            .collect(),
         before_faults: observation
             .findings
             .iter()
@@ -267,8 +246,6 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         validity_without_idle_kinds,
         reading,
         steps: Learned::of(&judged.history.header, &judged.history.events),
-        scenario: String::new(),
-        is_fault_free: false,
         speed: SpeedLog::of(&judged.history.events),
         unconfirmed: Vec::new(),
         was_cut_short: history

@@ -21,10 +21,11 @@ pub mod scheduler;
 pub mod scratch;
 mod shared_cluster;
 mod simulation;
+mod speed;
 mod throttle;
 
 pub use finished_run::{FinishedRun, analyze_stored_run};
-pub use preview::{Interest, Viewer};
+pub use preview::Viewer;
 pub use remarks::remarks;
 pub use repetition::{FreshRuns, Tally};
 pub use simulation::simulate;
@@ -35,13 +36,16 @@ use crate::harness::Harness;
 use crate::harness::cancellation::Cancellation;
 use crate::harness::progress::Progress;
 use crate::plan_file;
+use crate::plans::run_mounts::TEMPLATES_VARIABLE;
 use crate::runs::judge::Run;
 use crate::runs::run::RunOptions;
 use admission::{CpuDemand, available_cpu_count, cpu_demand};
 use child::ChildRun;
 use scheduler::{Queue, Room, schedule};
 use scratch::TempStore;
+use speed::SeriesSpeed;
 use splitbrain_core::secrets::PlanSecrets;
+use splitbrain_core::speed::Speed;
 use splitbrain_core::{Environment, Event, Plan, Validity};
 use splitbrain_host::load::{MachineUsage, is_crowded};
 use splitbrain_runner::run_store::RunDir;
@@ -78,6 +82,9 @@ pub struct RunExecutor<'a> {
     /// Why no further run can use an attached cluster.
     pub broken_cluster: OnceLock<String>,
     throttle: Throttle,
+    /// Holds the templates of the servers. The first run on hosts creates it.
+    templates: OnceLock<Option<TempStore>>,
+    pub speed: SeriesSpeed,
 }
 
 impl<'a> RunExecutor<'a> {
@@ -128,8 +135,16 @@ impl<'a> RunExecutor<'a> {
             fail_on: fail_on.clone(),
             has_started: AtomicBool::new(false),
             broken_cluster: OnceLock::new(),
+            templates: OnceLock::new(),
+            speed: SeriesSpeed::default(),
             throttle: Throttle::new((!follows_load).then_some(jobs)),
         })
+    }
+
+    /// Lets the runs skip idle time, unless their plan has the key `speed`.
+    pub fn skipping(mut self) -> RunExecutor<'a> {
+        self.speed.is_auto = true;
+        self
     }
 
     pub fn was_interrupted(&self) -> bool {
@@ -231,10 +246,17 @@ impl<'a> RunExecutor<'a> {
             let Some(turn) = self.throttle.enter(|| stop.was_interrupted() || self.was_interrupted()) else {
                 return Ok(None);
             };
-            let run = self.execute_on_hosts(plan, stop, viewer)?;
+            let paced = self.speed.apply(plan);
+            let run = self.execute_on_hosts(&paced, stop, viewer)?;
+            let skips = paced.speed.is_some_and(|speed| speed != Speed::REAL);
+            if run
+                .as_ref()
+                .is_some_and(|run| skips && self.speed.spoils(run, self.harness))
+            {
+                continue;
+            }
             let is_starved = |run: &FinishedRun| {
-                let has_failed =
-                    run.observation.failure.is_some() || !(run.has_left_setup || viewer.is_some() && run.was_cut_short);
+                let has_failed = run.observation.failure.is_some() || !run.has_left_setup;
                 has_failed && run.observation.validity != Validity::Invalid && is_crowded()
             };
             match run.as_ref().is_some_and(is_starved).then(|| turn.relieve()) {
@@ -255,14 +277,14 @@ impl<'a> RunExecutor<'a> {
         let usage = MachineUsage::read();
         let began = Instant::now();
         let path = folder.path().join(&plan.name).join("latest");
-        let in_child = |stop: &Cancellation| {
+        let in_child = || {
             self.run_in_child(plan, &folder, stop)
                 .map_err(|e| self.failed_to_start(e))
         };
         let error = match viewer {
             _ if !self.harness.can_delegate_runs() => self.run_in_thread(plan, &folder, Cancellation::was_interrupted),
-            Some(viewer) => preview::with_previews(self.harness, &path, stop, viewer, in_child).unwrap_or(Ok(None))?,
-            None => in_child(stop)?,
+            Some(viewer) => preview::with_previews(self.harness, &path, viewer, in_child)?,
+            None => in_child()?,
         };
         // The viewer may have shown a finding, which the result must not lack.
         if self.was_interrupted() && viewer.is_none() {
@@ -299,12 +321,24 @@ impl<'a> RunExecutor<'a> {
         }
     }
 
+    fn templates_variable(&self) -> Option<(String, String)> {
+        let store = self
+            .templates
+            .get_or_init(|| TempStore::create(&self.harness.store).ok());
+        let folder = store.as_ref()?.open_folder("templates").ok()?;
+        Some((TEMPLATES_VARIABLE.into(), folder.to_str()?.into()))
+    }
+
     /// Like [`RunExecutor::run_in_thread`], but executes `splitbrain run`. Fails if the process cannot start.
     fn run_in_child(&self, plan: &Plan, folder: &TempStore, stop: &Cancellation) -> anyhow::Result<Option<Error>> {
         let [file, stdout, stderr] = ["plan.toml", "result.json", "errors"].map(|name| folder.path().join(name));
         let secrets = PlanSecrets::of(plan);
         std::fs::write(&file, plan_file::to_toml(&secrets.mask_plan(plan)))?;
-        let variables = secrets.variables().into_iter().collect();
+        let variables = secrets
+            .variables()
+            .into_iter()
+            .chain(self.templates_variable())
+            .collect();
         let child = ChildRun {
             arguments: vec!["run".to_string(), file.display().to_string()],
             variables,

@@ -2,77 +2,46 @@
 use super::consequences::Consequences;
 use super::finished_run::FinishedRun;
 use crate::harness::Harness;
-use crate::harness::cancellation::Cancellation;
-use splitbrain_analysis::speed::SpeedLog;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// Time between two tests for an interrupt.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const MIN_PAUSE: Duration = Duration::from_secs(1);
+const MIN_PAUSE: Duration = Duration::from_secs(3);
 /// The pause after a preview, as a multiple of the time that it took.
 const PAUSE_FACTOR: u32 = 15;
 
-/// Time for which a run goes on after it has shown enough, so that its finding outlasts the tolerances.
-const LINGER: Duration = Duration::from_secs(2);
-
-/// What follows a preview.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Interest {
-    Continues,
-    /// The run goes on without previews.
-    Ended,
-    /// The run has shown enough, and is stopped.
-    Satisfied,
-}
-
-/// Receives the previews of a run. They have only its findings and its speed.
-pub type Viewer<'a> = &'a (dyn Fn(&FinishedRun) -> Interest + Sync);
+/// Receives the previews of a run. They have only its findings. It returns `false` if it wants no more.
+pub type Viewer<'a> = &'a (dyn Fn(&FinishedRun) -> bool + Sync);
 
 fn preview(harness: &Harness, run: &Path) -> Option<FinishedRun> {
     let judged = harness.check(run).ok()?;
     let history = &judged.history;
     let verdicts = &judged.verdicts;
     let observation = judged.observer().finish(verdicts, Vec::new(), None);
-    let mut run = FinishedRun::new(observation, Consequences::of_run(&history.header, verdicts));
-    run.speed = SpeedLog::of(&judged.history.events);
-    Some(run)
+    Some(FinishedRun::new(
+        observation,
+        Consequences::of_run(&history.header, verdicts),
+    ))
 }
 
-/// Calls `execute`, which records a run in the folder `run`. Returns its result unless the run was stopped.
-pub fn with_previews<T>(
-    harness: &Harness,
-    run: &Path,
-    stop: &Cancellation,
-    viewer: Viewer,
-    execute: impl FnOnce(&Cancellation) -> T,
-) -> Option<T> {
-    let own = &Cancellation::default();
+/// Calls `execute`, which records a run in the folder `run`.
+pub fn with_previews<T>(harness: &Harness, run: &Path, viewer: Viewer, execute: impl FnOnce() -> T) -> T {
     let (is_active, end) = channel::<()>();
     let view = move || {
-        let mut interest = Interest::Continues;
-        let mut due = Instant::now() + MIN_PAUSE;
-        while end.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            own.follow(stop);
-            let now = Instant::now();
-            if interest == Interest::Continues && now >= due {
-                interest = preview(harness, run).map_or(interest, |run| viewer(&run));
-                due = now
-                    + match interest {
-                        Interest::Satisfied => LINGER,
-                        _ => MIN_PAUSE.max(now.elapsed() * PAUSE_FACTOR),
-                    };
+        let mut pause = MIN_PAUSE;
+        while end.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+            let began = Instant::now();
+            if preview(harness, run).is_some_and(|run| !viewer(&run)) {
+                return;
             }
-            if interest == Interest::Satisfied && now >= due && !own.was_interrupted() {
-                own.stop_runs_gracefully();
-            }
+            pause = MIN_PAUSE.max(began.elapsed() * PAUSE_FACTOR);
         }
     };
     std::thread::scope(|scope| {
         // The thread ends when this sender is dropped.
         let _is_active = is_active;
-        let has_thread = std::thread::Builder::new().spawn_scoped(scope, view).is_ok();
-        Some(execute(if has_thread { own } else { stop })).filter(|_| !own.was_interrupted())
+        // Without the thread, the run has no previews.
+        let _ = std::thread::Builder::new().spawn_scoped(scope, view);
+        execute()
     })
 }

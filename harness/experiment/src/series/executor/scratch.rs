@@ -35,6 +35,14 @@ impl TempStore {
         Ok(TempStore { folder, lock })
     }
 
+    /// Returns the absolute path of a folder in this one, to which the hosts can write as any user.
+    pub fn open_folder(&self, name: &str) -> io::Result<PathBuf> {
+        let folder = self.path().join(name);
+        fs::create_dir_all(&folder)?;
+        fs::set_permissions(&folder, Permissions::from_mode(0o777))?;
+        folder.canonicalize()
+    }
+
     pub fn path(&self) -> &Path {
         self.folder.path()
     }

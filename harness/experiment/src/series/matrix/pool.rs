@@ -135,7 +135,7 @@ impl<'a> Queue for Pending<'a> {
             (None, CpuDemand::Simulated) => Room::Among(available_cpu_count() as usize),
             (None, _) => Room::ByLoad(Demand {
                 usual: 0,
-                idle: 0,
+                is_skipping: false,
                 other_load: 0.0,
                 max_delay: Nanos::millis(next.max_delay_ms),
                 interval: LOAD_SAMPLE_INTERVAL,

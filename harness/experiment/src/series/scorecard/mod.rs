@@ -21,23 +21,23 @@ mod steps;
 mod tests;
 
 pub use files::read_search;
-pub use options::{Depth, ScorecardOptions};
+pub use options::ScorecardOptions;
 pub use permission::Permission;
 
 use crate::error::Error;
 use crate::harness::registry::Registry;
+use crate::harness::shard::Shard;
 use crate::plan_file::shell_quote;
 use crate::series::common::repeats::{RowAction, RowFact, RowState, Standing};
 use crate::series::common::scenarios::Setting;
 use crate::series::common::summary::Unconfirmed;
 use crate::series::executor::FinishedRun;
-use options::Scope;
 use rows::{Attempt, Charges};
 use sharing::Family;
 use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Severity, seed};
 use splitbrain_report::causes::{CauseKind, Diagnosis};
-use splitbrain_report::scorecard::{Change, Row, Scorecard};
+use splitbrain_report::scorecard::{Change, Row, RowResult, Scorecard};
 use splitbrain_search::scenario::trials::{STEPS, Trial};
 use splitbrain_search::scenario::{Case, Scenario};
 use splitbrain_search::{Finding, FindingKind};
@@ -55,8 +55,6 @@ struct Entry {
     case: Option<Case>,
     attempts: Vec<Attempt>,
     state: RowState,
-    /// Whether the scorecard is complete without this row.
-    is_optional: bool,
     family: Family,
     trial: Option<Trial>,
 }
@@ -75,7 +73,6 @@ impl Entry {
             case,
             attempts: Vec::new(),
             state: RowState::default(),
-            is_optional: false,
             family: Family::default(),
             trial: None,
         }
@@ -100,8 +97,12 @@ pub struct Card<'a> {
     news: BTreeSet<usize>,
     /// Value of `--scenario` for each run, by its seed.
     names: BTreeMap<u64, String>,
-    /// Whether the runs have a higher speed. Their times are compared only with those of such runs.
+    /// Whether the runs skip idle time. Their times are compared only with those of such runs.
     is_fast: bool,
+    /// The time that the programs have seen in all runs so far.
+    seen_time: Nanos,
+    /// What has first kept the time of a run from jumping.
+    busy: Option<String>,
     /// Whether a time limit can end the scorecard.
     pub has_deadline: bool,
     /// Whether the scorecard ends if the run without faults would hide the results of the other rows.
@@ -125,7 +126,7 @@ impl<'a> Card<'a> {
         setting: &Setting,
         permission: &Permission,
         options: &'a ScorecardOptions,
-        Scope { shard, depth }: Scope,
+        shard: Shard,
         fails_from: Severity,
         is_fast: bool,
     ) -> Result<Card<'a>, Error> {
@@ -139,15 +140,9 @@ impl<'a> Card<'a> {
                 .flatten()
                 .any(|name| name.split('/').next() == Some(scenario))
         };
-        let is_deep = depth == Depth::Deep;
-        let is_wanted = |scenario: &&Scenario| {
-            (!scenario.is_foreign(&setting.stage) && (!scenario.deep || is_deep)) || is_named(&scenario.name)
-        };
+        let is_wanted = |scenario: &&Scenario| !scenario.is_foreign(&setting.stage) || is_named(&scenario.name);
         for scenario in options.scenarios.0.iter().filter(is_wanted) {
-            let entry = |name: &str, case: Option<Case>, why: String| Entry {
-                is_optional: scenario.deep && !is_named(&scenario.name),
-                ..Entry::new(name, scenario, case, why)
-            };
+            let entry = |name: &str, case: Option<Case>, why: String| Entry::new(name, scenario, case, why);
             let inapplicable = |name: &str, why: String| {
                 let mut entry = entry(name, None, why);
                 entry.row.is_inapplicable = true;
@@ -182,7 +177,7 @@ impl<'a> Card<'a> {
                     let named = named.map(|trial| Entry::of_trial(trial, setting, &permission));
                     entries.extend(named.collect::<Result<Vec<_>, _>>().map_err(Error::usage_error)?);
                     let is_selected = names.is_some_and(|names| names.iter().any(|name| name == STEPS));
-                    let budget = scenario.trials.filter(|_| !is_selected && !is_deep);
+                    let budget = scenario.trials.filter(|_| !is_selected);
                     let is_wanted = (is_selected || names.is_none()) && shard.contains(0);
                     steps = is_wanted.then(|| Steps::new(&scenario.incident, budget, permission.clone()));
                 }
@@ -227,6 +222,8 @@ impl<'a> Card<'a> {
             news: BTreeSet::new(),
             names: BTreeMap::new(),
             is_fast,
+            seen_time: Nanos::ZERO,
+            busy: None,
             has_deadline: false,
             ends_if_void: false,
             group_size: 1,
@@ -247,10 +244,19 @@ impl<'a> Card<'a> {
                 )
             })
         });
-        for &index in (0..options.rounds).flat_map(|_| &order) {
-            card.queue_after(index, RowFact::Round, setting);
+        let rounds: Vec<_> = (0..card.entries.len()).map(|index| card.rounds(index)).collect();
+        for round in 0..rounds.iter().copied().max().unwrap_or(0) {
+            for &index in order.iter().filter(|index| round < rounds[**index]) {
+                card.queue_after(index, RowFact::Round, setting);
+            }
         }
         Ok(card)
+    }
+
+    /// Returns the number of runs that a row gets if none has a finding.
+    fn rounds(&self, index: usize) -> u32 {
+        let clean = self.options.clean_runs.get(self.scenario(index));
+        clean.copied().unwrap_or(0).max(self.options.rounds)
     }
 
     /// Reports a fact about a row, and queues the new run that follows from it, if any.
@@ -286,11 +292,6 @@ impl<'a> Card<'a> {
         &self.entries[index].row.scenario
     }
 
-    /// Returns `true` for the row without faults.
-    pub fn is_fault_free(&self, index: usize) -> bool {
-        self.entries[index].row.is_fault_free
-    }
-
     /// Returns the rows that run first.
     pub fn first_rows(&self) -> Vec<usize> {
         self.waiting.iter().take(FIRST_ROWS).map(|(index, _)| *index).collect()
@@ -319,12 +320,6 @@ impl<'a> Card<'a> {
     pub fn end_early(&mut self, why: &'static str) {
         self.ended_early.get_or_insert(why);
         self.seconds = self.began.elapsed().as_secs_f64();
-    }
-
-    /// Returns `true` while the run without faults can still end the scorecard.
-    pub fn may_become_void(&self) -> bool {
-        let is_open = |entry: &Entry| entry.row.is_fault_free && entry.case.is_some() && entry.row.runs == 0;
-        self.ends_if_void && self.options.baseline.is_empty() && self.entries.iter().any(is_open)
     }
 
     /// Ends the scorecard if the system fails without a fault, because the other rows would then be unknown. Returns
@@ -426,6 +421,8 @@ impl<'a> Card<'a> {
         }
         let entry = &mut self.entries[index];
         attempt.measure(run, &mut entry.row);
+        self.seen_time += run.speed.time;
+        self.busy = self.busy.take().or(run.speed.busy.clone());
         self.is_fast &= run.speed.obstacle.is_none();
         entry.row.speed = self.is_fast.then(|| run.speed.mean().round() as u32);
         if entry.row.is_fault_free {
@@ -456,6 +453,10 @@ impl<'a> Card<'a> {
             slow_times: if is_slow { times.len() } else { 0 },
         };
         let needs_folder = decisive + 1 == entry.attempts.len() && !is_survived;
+        if standing >= Standing::UnconfirmedHazard && entry.row.runs >= self.options.rounds {
+            // The runs that would show that the finding is gone are needless.
+            self.waiting.retain(|(other, _)| *other != index);
+        }
         let waiting = self.waiting.len();
         self.queue_after(index, fact, setting);
         // A row that is repeated has not finished.
@@ -610,7 +611,8 @@ impl<'a> Card<'a> {
             } else if !failing.is_empty() {
                 row.change = Some(Change::Known);
             }
-            row.is_pending &= !entry.is_optional;
+            let needed = self.options.clean_runs.get(&row.scenario);
+            row.is_pending |= row.result == RowResult::Survived && needed.is_some_and(|runs| row.runs < *runs);
             card.rows.push(row);
         }
         card.ended_early = self.ended_early.map(String::from);
@@ -623,6 +625,8 @@ impl<'a> Card<'a> {
         card.name = self.name;
         card.title = plan.title();
         card.seconds = self.seconds;
+        card.program_seconds = self.is_fast.then(|| self.seen_time.as_secs_f64());
+        card.busy = self.busy;
         card
     }
 }

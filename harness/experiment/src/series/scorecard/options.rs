@@ -1,9 +1,9 @@
 //! The settings of a scorecard.
 use crate::error::Error;
-use crate::harness::shard::Shard;
 use crate::series::baseline::Baseline;
 use crate::series::common::scenarios::Scenarios;
 use splitbrain_core::{Environment, Plan};
+use std::collections::BTreeMap;
 
 /// The rows of the scorecard of a test or a search, and what they are compared with.
 #[non_exhaustive]
@@ -15,6 +15,8 @@ pub struct ScorecardOptions {
     pub selected: Option<Vec<String>>,
     /// Number of runs of each scenario. The default is 1. With 0, a search omits the scorecard.
     pub rounds: u32,
+    /// Number of runs without a finding that each of these rows needs, if it exceeds `rounds`.
+    pub clean_runs: BTreeMap<String, u32>,
     /// Known anomalies and times.
     pub baseline: Baseline,
     /// Command that runs the plan, to which each row adds its scenario and its seed.
@@ -27,6 +29,7 @@ impl Default for ScorecardOptions {
             scenarios: Scenarios::default(),
             selected: None,
             rounds: 1,
+            clean_runs: BTreeMap::new(),
             baseline: Baseline::default(),
             command: "splitbrain run PLAN".into(),
         }
@@ -46,20 +49,4 @@ impl ScorecardOptions {
         }
         Ok(())
     }
-}
-
-/// How much a scorecard runs beyond the scenarios that the user has named.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Depth {
-    /// No deep scenario, and a limited number of trials of steps.
-    Quick,
-    /// Also the deep scenarios, and all trials.
-    Deep,
-}
-
-/// The part of all rows that a scorecard has.
-#[derive(Clone, Copy)]
-pub struct Scope {
-    pub shard: Shard,
-    pub depth: Depth,
 }

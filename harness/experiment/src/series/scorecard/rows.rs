@@ -263,6 +263,10 @@ pub fn with_result(measured: &Row, attempts: &[Attempt], charges: Charges) -> Ro
     }
     row.is_masked = standing == Standing::Masked;
     row.is_pending = false;
+    let hits = attempts
+        .iter()
+        .filter(|attempt| attempt.judge(charges).0 >= Standing::UnconfirmedHazard);
+    row.hits = Some(hits.count() as u32).filter(|hits| *hits > 0);
     row.run = attempt.folder.clone().filter(|_| standing != Standing::Survived);
     row.sketch = attempt.reading.sketch.clone();
     let kinds = attempts.iter().flat_map(|attempt| &attempt.kinds);

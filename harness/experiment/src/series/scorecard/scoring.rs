@@ -1,5 +1,5 @@
 //! Supplies the runs of a scorecard. This is all that `test` executes, and the first part of a search on real hosts.
-use super::options::{Depth, Scope, ScorecardOptions};
+use super::options::ScorecardOptions;
 use super::{Card, Permission};
 use crate::error::Error;
 use crate::harness::progress::Progress;
@@ -10,6 +10,7 @@ use crate::series::common::pool::{Hosts, Job, LOAD_INTERVAL, Output, Pool, Purpo
 use crate::series::common::preparation::Series;
 use crate::series::executor::RunExecutor;
 use splitbrain_core::plan::Placement;
+use splitbrain_core::speed::Speed;
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ pub struct Scoring<'a> {
     pub card: Card<'a>,
     /// The rows that run first.
     first_rows: Vec<usize>,
-    /// Number of rows in the active runs, and in those that wait for a confirmation.
+    /// Number of rows in the active runs.
     active_rows: usize,
     /// The run that `peek` has announced.
     next: Option<Member>,
@@ -30,24 +31,16 @@ pub struct Scoring<'a> {
 
 impl<'a> Scoring<'a> {
     /// Fails if a selected scenario is unknown.
-    pub fn new(
-        series: &Series,
-        hosts: &Hosts,
-        wanted: &'a ScorecardOptions,
-        depth: Depth,
-    ) -> Result<Scoring<'a>, Error> {
+    pub fn new(series: &Series, hosts: &Hosts, wanted: &'a ScorecardOptions) -> Result<Scoring<'a>, Error> {
         let Series { runs, options, .. } = series;
         let mut card = Card::new(
             &runs.harness.registry,
             &hosts.setting,
             &Permission::of(&series.written),
             wanted,
-            Scope {
-                shard: options.shard.unwrap_or(Shard::WHOLE),
-                depth,
-            },
+            options.shard.unwrap_or(Shard::WHOLE),
             options.fail_on.min_severity(),
-            hosts.accelerator.is_fast(),
+            runs.speed.of(&series.plan) != Speed::REAL,
         )?;
         card.has_deadline = hosts.timetable.deadline.is_some() || options.runs.is_some();
         if matches!(
@@ -69,7 +62,7 @@ impl<'a> Scoring<'a> {
         runs.harness.report(Progress::ScorecardStarted {
             runs: self.card.waiting_plans().len(),
             time: self.estimate(hosts, runs),
-            speed: hosts.accelerator.pacing.map_or(1, |pacing| pacing.top),
+            skips: self.card.is_fast,
         });
     }
 
@@ -143,13 +136,7 @@ impl Supplier for Scoring<'_> {
     }
 
     fn peek(&mut self, pool: &Pool) -> Option<(Nanos, Duration)> {
-        let Hosts {
-            timetable, accelerator, ..
-        } = &*pool.hosts;
-        // Further rows would slow the proof down, and it may make them void.
-        if self.card.may_become_void() && accelerator.awaits_violation() {
-            return None;
-        }
+        let timetable = &pool.hosts.timetable;
         let fits = |plan: &Plan| timetable.allows(timetable.faults_phase(plan));
         self.next = self
             .next
@@ -172,7 +159,6 @@ impl Supplier for Scoring<'_> {
             [(index, _)] => Purpose::Row {
                 index,
                 scenario: self.card.scenario(index).into(),
-                is_fault_free: self.card.is_fault_free(index),
                 has_previews: self.first_rows.contains(&index),
             },
             _ => Purpose::Group(members),
@@ -204,14 +190,13 @@ impl Supplier for Scoring<'_> {
         plans.extend(self.next.iter().map(|(_, plan)| plan));
         plans.retain(|plan| pool.remaining > 0 && timetable.allows(timetable.faults_phase(plan)));
         let waiting: Vec<_> = plans.iter().map(|plan| timetable.work(plan)).collect();
-        let proofs = pool.hosts.accelerator.proofs();
         let is_open = self.active_rows + waiting.len() > 0;
-        let left = is_open.then(|| pool.forecast().left(&waiting, &proofs, Instant::now()));
+        let left = is_open.then(|| pool.forecast().left(&waiting, Instant::now()));
         let (done, rows) = card.count_rows();
         let elapsed = card.elapsed();
         pool.runs.harness.report(Progress::Scored {
             done,
-            unconfirmed: (proofs.waiting + proofs.active.len()).min(self.active_rows),
+            seen: card.seen_time,
             active: &card.active_rows(),
             rows,
             elapsed,

@@ -16,8 +16,7 @@ use splitbrain_search::scenario::trials::{STEPS, Trial, trials};
 
 /// The rows whose runs show the start, a fault-free time, a crash and a deployment.
 pub(super) const LEARNING_SCENARIOS: [&str; 3] = ["no-fault", "leader-crashes", "leader-is-redeployed"];
-/// Most trials of a search, and of `--scenario steps`.
-const MAX_TRIALS: usize = 60;
+const OVER_BUDGET: &str = "beyond the key trials of steps.toml";
 const NO_TIME: &str = "left for lack of time";
 
 /// The trials of a scorecard.
@@ -32,11 +31,11 @@ pub(super) struct Steps {
 }
 
 impl Steps {
-    /// `budget` is `None` if the scorecard has the time for all trials.
+    /// `budget` is `None` if the user has asked for all trials.
     pub fn new(incident: &str, budget: Option<usize>, permission: Permission) -> Steps {
         Steps {
             incident: incident.into(),
-            budget: budget.unwrap_or(MAX_TRIALS),
+            budget: budget.unwrap_or(usize::MAX),
             permission,
             learned: Learned::default(),
             skipped: Vec::new(),
@@ -87,7 +86,9 @@ impl Card<'_> {
         let all = trials(&steps.learned);
         let queued: Vec<_> = self.entries.iter().filter_map(|entry| entry.trial.as_ref()).collect();
         // These trials stand for the rows that crash, freeze and redeploy a worker.
-        let budget = steps.budget + all.iter().filter(|trial| trial.fault.then.is_some()).count();
+        let budget = steps
+            .budget
+            .saturating_add(all.iter().filter(|trial| trial.fault.then.is_some()).count());
         for trial in all.into_iter().filter(|trial| !queued.contains(&trial)) {
             let control = self
                 .entries
@@ -96,7 +97,7 @@ impl Card<'_> {
             let entry = match control.map(|index| self.row(index)) {
                 // Harm that needs no disturbance would be charged to each step.
                 Some(row) if row.seen() == RowResult::Violation => Err(format!("{} fails already", row.scenario)),
-                _ if queued.len() + entries.len() >= budget => Err(NO_TIME.to_string()),
+                _ if queued.len() + entries.len() >= budget => Err(OVER_BUDGET.to_string()),
                 _ => Entry::of_trial(trial.clone(), setting, &steps.permission),
             };
             match entry {
@@ -145,6 +146,7 @@ impl Card<'_> {
         for (index, entry) in self.entries.iter().enumerate() {
             if let Some((trial, row)) = entry.trial.as_ref().map(|trial| (trial, self.row(index))) {
                 grid.trials.push(cell(trial, row.seen(), &row.summary));
+                total.is_pending |= row.is_pending;
                 total.runs += row.runs;
                 total.seconds += row.seconds;
             }

@@ -7,14 +7,6 @@ use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Environment, FaultKind, Validity};
 use splitbrain_search::Observation;
 
-const QUICK: Scope = Scope {
-    shard: Shard::WHOLE,
-    depth: Depth::Quick,
-};
-const DEEP: Scope = Scope {
-    shard: Shard::WHOLE,
-    depth: Depth::Deep,
-};
 const PLAN: &str = "name = 'mine'\n[deploy]\nfailure-timeout = '2s'\nserver.command = 'true'\n\
                     candidate = { command = 'true', observe = { elected = 'won', work = 'did' } }\n\
                     promises.exclusive-work = 'unless pause'";
@@ -109,7 +101,7 @@ fn scorecard(baseline: &str, series: &[Shows], fault_free: Shows) -> Scorecard {
         &setting,
         &permission,
         &options,
-        DEEP,
+        Shard::WHOLE,
         Severity::Violation,
         false,
     )
@@ -264,7 +256,7 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
             &setting,
             &permission,
             &options,
-            QUICK,
+            Shard::WHOLE,
             Severity::Violation,
             false,
         );
@@ -276,6 +268,9 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
         "leader-restarts-quickly",
         "lock-server-fails-over",
         "standby-crashes",
+        "leader-fails-after-very-long-reign",
+        "servers-restart-in-any-order",
+        "main-server-fails-after-very-long-reign",
     ];
     assert_eq!(names(None).unwrap(), kills);
     assert_eq!(names(Some("dns-fails")).unwrap(), ["no-fault", "dns-fails"]);
@@ -283,7 +278,7 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
     let of_one_leader = Scenarios::default()
         .0
         .iter()
-        .filter(|scenario| !scenario.is_foreign(&setting.stage) && !scenario.deep && scenario.name != "steps")
+        .filter(|scenario| !scenario.is_foreign(&setting.stage) && scenario.name != "steps")
         .count();
     assert_eq!(names(Some("all")).unwrap().len(), of_one_leader - 2);
     assert!(names(Some("dns")).unwrap_err().message().contains("list scenarios"));
@@ -338,7 +333,7 @@ fn a_run_that_doubts_the_step_down_line_is_repeated_after_a_scenario_that_shows_
         &setting,
         &permission,
         &options,
-        DEEP,
+        Shard::WHOLE,
         Severity::Violation,
         false,
     )
@@ -386,7 +381,7 @@ fn rows_share_a_cluster_until_it_leaves_one_without_a_result() {
         &setting,
         &permission,
         &options,
-        DEEP,
+        Shard::WHOLE,
         fails_from,
         false,
     )
@@ -487,17 +482,25 @@ fn with_whole_card(test: impl FnOnce(Card, &Setting, &Plan)) {
     let options = ScorecardOptions::default();
     let registry = &harness.registry;
     let fails_from = Severity::Violation;
-    let card = Card::new(registry, &setting, &permission, &options, DEEP, fails_from, false);
+    let card = Card::new(
+        registry,
+        &setting,
+        &permission,
+        &options,
+        Shard::WHOLE,
+        fails_from,
+        false,
+    );
     test(card.unwrap(), &setting, &plan);
 }
 
 #[test]
-fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
+fn the_telling_rows_are_first_and_the_deep_ones_are_last() {
     with_whole_card(|mut card, setting, whole_plan| {
         let mut order = Vec::new();
         while let Some((index, plan)) = card.take(|_| true) {
             order.push(card.scenario(index).to_string());
-            if !card.entries[index].is_optional {
+            if !card.entries[index].case.as_ref().unwrap().scenario.deep {
                 card.record(index, &plan, &run(&plan, FAULT_FREE), setting);
             }
         }
@@ -513,9 +516,11 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
         assert_eq!(order.last().unwrap(), "main-server-fails-after-very-long-reign");
         assert_eq!(card.count_rows(), (order.len() - 7, order.len()));
         // The row of the steps has no trial, because these histories have no request.
-        let summary = card.finish(whole_plan).summary();
+        let card = card.finish(whole_plan);
+        assert!(card.gaps().unwrap().contains("7 scenarios"));
+        let summary = card.summary();
         assert!(
-            summary.starts_with(&format!("{} scenarios", order.len() + 1)) && summary.ends_with(", 8 not run"),
+            summary.starts_with(&format!("{} scenarios", order.len() + 1)) && summary.contains(", 8 not run"),
             "{summary}"
         );
     });
@@ -612,7 +617,16 @@ fn a_test_ends_if_the_run_without_faults_hides_the_other_rows() {
         let options = ScorecardOptions::default();
         let registry = &harness.registry;
         let fails_from = Severity::Violation;
-        let mut card = Card::new(registry, &setting, &permission, &options, DEEP, fails_from, false).unwrap();
+        let mut card = Card::new(
+            registry,
+            &setting,
+            &permission,
+            &options,
+            Shard::WHOLE,
+            fails_from,
+            false,
+        )
+        .unwrap();
         card.ends_if_void = ends_if_void;
         let (index, fault_free) = card.take(|_| true).unwrap();
         assert_eq!(card.active_rows(), ["no-fault"]);
@@ -645,7 +659,7 @@ fn steps_that_are_hidden_or_asked_for_in_vain_leave_a_gap() {
             &setting,
             &permission,
             &options,
-            QUICK,
+            Shard::WHOLE,
             Severity::Violation,
             false,
         );

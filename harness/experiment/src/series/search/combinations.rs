@@ -1,7 +1,6 @@
 //! Crosses each shape of system with each command and each environment, as far as this needs no hosts.
 use super::exploring::Exploring;
 use crate::series::common::preparation::Series;
-use crate::series::scorecard::Depth;
 use crate::series::scorecard::conclusion::Conclusion;
 use crate::series::scorecard::scoring::Scoring;
 use crate::{FailOn, Harness, RunOptions, plan_file};
@@ -37,8 +36,8 @@ const PROJECT: &str = "compose = { file = 'missing.yaml', candidates = 'app', co
 /// The keys of each environment, at the top of a plan and in `[deploy]`.
 const ENVIRONMENTS: [(&str, &str); 3] = [("", COMMANDS), ("environment = 'docker'", COMMANDS), (PROJECT, "")];
 
-/// Prepares the runs of `search` as in the nightly script, and stores the result of a scorecard of this depth.
-fn search(harness: &Harness, written: &Plan, depth: Depth, scenario: &str) -> Result<(), crate::Error> {
+/// Prepares the runs of `search` as in the nightly script, and stores the result of its scorecard.
+fn search(harness: &Harness, written: &Plan, scenario: &str) -> Result<(), crate::Error> {
     let options = SearchOptions::default();
     let wanted = ScorecardOptions {
         selected: Some(vec!["all".into()]),
@@ -46,7 +45,7 @@ fn search(harness: &Harness, written: &Plan, depth: Depth, scenario: &str) -> Re
     };
     wanted.check(written)?;
     let mut series = Series::prepare(harness, written, options.series())?;
-    let hosts = series.hosts(true)?;
+    let hosts = series.hosts()?;
     let mut exploring = Exploring::new(&series, &hosts, &options, &wanted)?;
     for _ in 0..5 {
         let (proposed, _) = exploring.proposals.next(&mut series.search, &hosts.timetable)?;
@@ -54,7 +53,7 @@ fn search(harness: &Harness, written: &Plan, depth: Depth, scenario: &str) -> Re
     }
     assert!(exploring.scoring.is_some());
     let outcome = SearchOutcome::new(&series.plan);
-    let card = Some(Scoring::new(&series, &hosts, &wanted, depth)?.card);
+    let card = Some(Scoring::new(&series, &hosts, &wanted)?.card);
     let result = Conclusion::new(&series, &wanted, outcome, card, Vec::new()).finish(&series);
     assert_eq!(result.outcome.save_error, None);
     let card = result.scorecard.expect("the search has a scorecard");
@@ -81,8 +80,7 @@ fn use_in_each_command(text: &str, scenario: &str) -> Result<(), crate::Error> {
     let harness = Harness::new(store.path());
     let plan = plan_file::plan_from_text(text)?;
     harness.prepare(&plan, RunOptions::default())?;
-    search(&harness, &plan, Depth::Quick, scenario)?;
-    search(&harness, &plan, Depth::Deep, scenario)?;
+    search(&harness, &plan, scenario)?;
     for name in ["no-fault", scenario] {
         let row = harness.scenario_plan(&plan, &Scenarios::default(), name)?;
         // `--repeat` and `shrink` start from the plan that the run of a row has stored.

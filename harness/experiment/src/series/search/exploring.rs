@@ -8,7 +8,7 @@ use crate::series::common::pool::{Hosts, Job, LOAD_INTERVAL, Output, Pool, Purpo
 use crate::series::common::preparation::Series;
 use crate::series::executor::RunExecutor;
 use crate::series::scorecard::scoring::Scoring;
-use crate::series::scorecard::{Depth, Permission, ScorecardOptions};
+use crate::series::scorecard::{Permission, ScorecardOptions};
 use splitbrain_core::{Nanos, Plan};
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ impl<'a> Exploring<'a> {
             Varied::Workload => written.check_standbys != Some(true),
             _ => true,
         });
-        let scoring = Scoring::new(series, hosts, wanted, Depth::Deep)?;
+        let scoring = Scoring::new(series, hosts, wanted)?;
         let permission = Permission::of(written);
         let varies_rate = varied.contains(&Varied::Rate) && plan.rate == Plan::new("", plan.environment).rate;
         let cases = scoring.card.cases().cloned().collect();

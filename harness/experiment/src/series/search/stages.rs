@@ -138,7 +138,7 @@ fn explore_hosts<'a>(
     shrink_time: Option<Nanos>,
     sought: Option<Sought>,
 ) -> Result<(Conclusion, Vec<Case>), Error> {
-    let mut hosts = series.hosts(true)?;
+    let mut hosts = series.hosts()?;
     let mut exploring = Exploring::new(series, &hosts, options, wanted)?;
     exploring
         .scoring

@@ -135,11 +135,6 @@ impl Calendar {
         self.passage.is_some() || self.shape.skips_waits()
     }
 
-    /// Returns `true` if the run needs real speed within this time.
-    pub fn needs_real_speed(&self, now: Nanos, within: Nanos) -> bool {
-        self.passage.is_some() || self.stride.room(now + self.uncounted) <= within
-    }
-
     /// Begins the last passage. Returns `false` if it is over.
     pub fn prolongs_recovery(&mut self, now: Nanos) -> bool {
         if !std::mem::replace(&mut self.has_ended, true) {

@@ -96,6 +96,8 @@ pub const PIPE: &str = ".splitbrain-output";
 const STARTED_MARKER: &str = ".splitbrain-started";
 /// Longest wait for the next work line. It is shorter than the timeout of an operation.
 const WORK_PATIENCE: Duration = Duration::from_millis(1200);
+/// Time by which a jump of the clock can prolong a tick.
+const LATE_TICK: Duration = Duration::from_millis(100);
 /// Number of bytes in one read above which the program could block on a full pipe before the next tick.
 const BUSY_BYTES: usize = 32 << 10;
 /// Two requests within this time show that the runner watches the host closely.
@@ -163,8 +165,6 @@ pub struct ObserverSettings {
     pub witness: Option<WitnessSettings>,
     /// Factor by which the observer reads its log and its status page less often. 0 counts as 1.
     pub polling_factor: u32,
-    /// Factor for the timeout of a status page. 0 counts as 1.
-    pub patience: u32,
     /// Time between two samples while the runner asks rarely.
     pub quiet_sampling: Option<Nanos>,
     /// The command `load`, if this host is a replica.
@@ -221,7 +221,6 @@ pub struct KubernetesApi {
 struct ProgramObserver {
     settings: ObserverSettings,
     tick: Tick,
-    patience: u32,
     quiet_sampling: Option<Duration>,
     /// Empty unless the host has a witness.
     revocations: OnceCell<mpsc::UnboundedSender<Revocation>>,
@@ -271,7 +270,6 @@ impl ProgramObserver {
                 .as_ref()
                 .map(|command| Load::new(settings.addresses.expand(command, settings.host))),
             tick: Tick(TICK * settings.polling_factor.max(1)),
-            patience: settings.patience.max(1),
             quiet_sampling: settings.quiet_sampling.map(Duration::from),
             settings,
             revocations: OnceCell::new(),
@@ -450,24 +448,35 @@ impl ProgramObserver {
 
     /// Waits until a leader would have logged a step-down that happened before this call.
     async fn await_lines(&self, observe: &Observe) -> Result<(), String> {
-        for _ in 0..self.tick.count(observe.hold()) {
-            if !self.leadership.leads() {
-                return Ok(());
-            }
-            sleep(self.tick.0).await;
+        if self
+            .wait_until(observe.hold().into(), || !self.leadership.leads())
+            .await
+        {
+            return Ok(());
         }
         if !self.with_log(|log| log.rules.is_work_the_signal()) {
             return Ok(());
         }
         self.read_log()?;
         let before = self.with_log(|log| log.rules.work_lines);
-        for _ in 0..self.tick.count(WORK_PATIENCE) {
-            if !self.leadership.leads() || self.with_log(|log| log.rules.work_lines) > before {
-                return Ok(());
-            }
-            sleep(self.tick.0).await;
+        let has_news = || !self.leadership.leads() || self.with_log(|log| log.rules.work_lines) > before;
+        match self.wait_until(WORK_PATIENCE, has_news).await {
+            true => Ok(()),
+            false => Err("no work line since the request".into()),
         }
-        Err("no work line since the request".into())
+    }
+
+    /// Returns `false` if `is_done` has not held within `limit`. The time of a pause does not count.
+    async fn wait_until(&self, mut limit: Duration, is_done: impl Fn() -> bool) -> bool {
+        while !limit.is_zero() {
+            if is_done() {
+                return true;
+            }
+            let began = Instant::now();
+            sleep(self.tick.0).await;
+            limit = limit.saturating_sub(began.elapsed().min(self.tick.0 + LATE_TICK));
+        }
+        false
     }
 
     /// Lets the witness end the grant with this id.
@@ -494,7 +503,7 @@ impl ProgramObserver {
 impl Observer for ProgramObserver {
     async fn watch_server(&self) -> Result<()> {
         let observe = self.settings.observe.as_ref();
-        let sampler = observe.map(|observe| Sampler::new(observe, &self.settings, self.patience));
+        let sampler = observe.map(|observe| Sampler::new(observe, &self.settings));
         let sampler = sampler.transpose()?.flatten();
         let start_and_sample = async {
             let is_first = !Path::new(STARTED_MARKER).exists();

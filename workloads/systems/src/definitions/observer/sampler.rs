@@ -47,7 +47,7 @@ pub(super) struct Sampler {
 
 impl Sampler {
     /// Returns `None` if the signal is in log lines.
-    pub fn new(observe: &Observe, settings: &ObserverSettings, patience: u32) -> Result<Option<Sampler>> {
+    pub fn new(observe: &Observe, settings: &ObserverSettings) -> Result<Option<Sampler>> {
         let of_address = observe.address.map(|_| Source::Addresses);
         let Some(source) = Source::new(observe, settings)?.or(of_address) else {
             return Ok(None);
@@ -60,7 +60,7 @@ impl Sampler {
         let rule = PageRule::new(observe, |text| settings.addresses.expand(text, settings.host));
         Ok(Some(Sampler {
             interval: observe.interval.map_or(source.default_interval(), Duration::from),
-            source: source.with_patience(patience),
+            source,
             rule: rule.map_err(anyhow::Error::msg)?,
             has_condition: observe.leader.is_some(),
             key: observe.key.clone(),

@@ -31,8 +31,6 @@ pub(super) struct Http {
     token: Option<Token>,
     /// Token that is sent after the server has asked for one.
     spare_token: Option<Token>,
-    /// Time that a request gets beyond the usual timeout.
-    extra_time: Duration,
 }
 
 /// A bearer token.
@@ -87,7 +85,6 @@ impl Source {
             urls: vec![url],
             post,
             authority: None,
-            extra_time: Duration::ZERO,
             spare_token: (is_own_pod && token.is_none()).then(Token::of_account),
             token: token.map(Token::Text),
         })
@@ -135,16 +132,6 @@ impl Source {
         }
     }
 
-    /// Multiplies the timeout of a request.
-    pub fn with_patience(mut self, factor: u32) -> Source {
-        match &mut self {
-            Source::Http(http) => http.extra_time = HTTP_TIMEOUT * (factor - 1),
-            Source::Command(_, limit) => *limit *= factor,
-            Source::Addresses => {}
-        }
-        self
-    }
-
     pub async fn fetch(&mut self) -> Result<Page, String> {
         match self {
             Source::Command(command, limit) => shell::run(shell::script(command), *limit).await,
@@ -183,7 +170,7 @@ impl Http {
             token: token.as_deref(),
             authority: self.authority.as_deref(),
         };
-        let (status, body) = request.send(HTTP_TIMEOUT + self.extra_time, MAX_OUTPUT).await?;
+        let (status, body) = request.send(HTTP_TIMEOUT, MAX_OUTPUT).await?;
         Ok(Page {
             status,
             is_success: (200..300).contains(&status),

@@ -56,8 +56,6 @@ pub struct WitnessSettings {
     pub first_addresses: Vec<(String, Name)>,
     /// See [`Witness::heartbeat`].
     pub heartbeat: Option<Nanos>,
-    /// See [`Witness::patience`].
-    pub patience: u32,
     /// See [`Witness::reports_demands`].
     pub reports_demands: bool,
 }
@@ -155,7 +153,6 @@ pub(super) async fn run(
         move |event| writer.write_event(event),
     );
     witness.heartbeat = settings.heartbeat.map(Duration::from);
-    witness.patience = settings.patience;
     witness.reports_demands = settings.reports_demands;
     witness.has_revoked = has_revoked;
     match witness.run(revocations).await {}

@@ -267,7 +267,7 @@ impl Trials<'_> {
         let result = match (self.install)(plan) {
             Ok(()) => {
                 let plan = prepare_plan(&self.harness.registry, plan, false)?;
-                let runs = RunExecutor::new(self.harness, &plan, self.options.jobs, &self.options.fail_on)?;
+                let runs = RunExecutor::new(self.harness, &plan, self.options.jobs, &self.options.fail_on)?.skipping();
                 self.execute(&plan, &runs, &mut tested)
             }
             Err(error) => Err(error),

@@ -1,0 +1,296 @@
+//! Tells whether TCP has work to do on a host, and carries out its timeouts in skipped time.
+//!
+//! **Problem.** The timers of the kernel do not jump. A retransmission after 200 ms could span many leases, and the
+//! keepalive of a cut connection would never end it.
+//!
+//! **Mechanism.** Before each jump, the sockets of the host are listed. Time waits for data that TCP keeps back or must
+//! send again, unless a fault explains this. A connection that is stuck or silent gets the deadline that its options
+//! set, and is then closed. If it is not known whether a silent peer would answer, the kernel sends a real probe.
+use super::sockets::{Connections, TcpSocket, TcpState};
+use crate::clock::pace::{Conditions, Path, real_now};
+use nix::sys::socket::{getsockopt, setsockopt, sockopt};
+use splitbrain_core::Name;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::os::fd::OwnedFd;
+
+const MILLI: i64 = 1_000_000;
+const SECOND: i64 = 1_000_000_000;
+/// Times after which Linux gives up a connection attempt and unacknowledged data, with its default settings (tcp(7)).
+const CONNECT_LIMIT: i64 = 127 * SECOND;
+const DATA_LIMIT: i64 = 924 * SECOND;
+/// Real time for a probe. The kernel sends it only after one second of silence.
+const PROBE_TIME: i64 = 1400 * MILLI;
+/// The kernel counts the age of data in ticks.
+const TICK: i64 = 10 * MILLI;
+
+/// Returns a copy of the descriptor with which a program holds the socket with this inode.
+pub type FindSocket<'a> = &'a dyn Fn(u64) -> Option<OwnedFd>;
+
+/// The timeouts of a socket, in nanoseconds.
+#[derive(Clone, Copy)]
+struct Options {
+    user_timeout: Option<i64>,
+    idle: i64,
+    interval: i64,
+    probes: i64,
+}
+
+/// Whether the peer would answer a keepalive probe.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Peer {
+    Answers,
+    /// It would have until this time of the hosts, and the faults have last changed at the second one.
+    Doubtful(i64, i64),
+    /// A probe is under way until this real time.
+    Probed(i64),
+    Silent,
+}
+
+struct Watch {
+    segments_in: u32,
+    acknowledged: u64,
+    /// Time of the hosts at which the peer was last heard.
+    heard: i64,
+    /// Time of the hosts since which data has waited for its acknowledgement.
+    stuck_since: Option<i64>,
+    peer: Peer,
+    /// The inner value is `None` if no program has the socket.
+    options: Option<Option<Options>>,
+}
+
+/// What TCP waits for.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Outlook {
+    /// The kernel has yet to act, in real time.
+    Waits(&'static str),
+    /// Nothing happens before this time of the hosts.
+    Until(i64),
+}
+
+/// The connections of one host.
+pub struct Flight {
+    host: Name,
+    connections: Connections,
+    watches: BTreeMap<u64, Watch>,
+    /// Real time at which the faults have last changed.
+    changed: i64,
+    /// Whether the last listing has shown nothing to wait for.
+    pub is_settled: bool,
+}
+
+/// A further address of a host is not known, so it counts as the worst path.
+fn path_to(host: Name, address: IpAddr, conditions: &Conditions) -> Path {
+    let is_known = address.is_loopback() || conditions.addresses.contains(&address);
+    let own = conditions.paths.iter().filter(|(from, ..)| *from == host);
+    let matching = own.filter(|(_, to, _)| *to == address || !is_known);
+    let worst = matching.map(|(.., path)| *path).max().unwrap_or(Path::Open);
+    if is_known { worst } else { worst.min(Path::Held) }
+}
+
+/// Says why time must wait for a socket. `quiet` is the real time since the faults have changed.
+fn in_flight(state: &TcpState, path: Path, quiet: i64) -> Option<&'static str> {
+    let is_repeated = state.is_connecting || state.is_repeating;
+    let may_be_lost = state.has_unacknowledged && (path == Path::Lossy || state.sent_ago + TICK >= quiet);
+    match path {
+        Path::Cut => None,
+        _ if state.has_unsent && state.has_unacknowledged && !is_repeated => Some("data that TCP keeps back"),
+        Path::Held => None,
+        _ => (is_repeated || may_be_lost).then_some("a retransmission of TCP"),
+    }
+}
+
+impl Options {
+    fn read(socket: &OwnedFd) -> nix::Result<Options> {
+        let user_timeout = i64::from(getsockopt(socket, sockopt::TcpUserTimeout)?) * MILLI;
+        Ok(Options {
+            user_timeout: (user_timeout > 0).then_some(user_timeout),
+            idle: i64::from(getsockopt(socket, sockopt::TcpKeepIdle)?) * SECOND,
+            interval: i64::from(getsockopt(socket, sockopt::TcpKeepInterval)?) * SECOND,
+            probes: getsockopt(socket, sockopt::TcpKeepCount)?.into(),
+        })
+    }
+
+    /// Returns the time from the last sign of the peer until keepalive ends the connection (`tcp_keepalive_timer`).
+    fn keepalive_limit(self) -> i64 {
+        let by_timeout = |timeout: i64| ((timeout - self.idle + self.interval - 1) / self.interval).max(1);
+        self.idle + self.interval * self.user_timeout.map_or(self.probes, by_timeout)
+    }
+}
+
+fn set_idle(inode: u64, idle: i64, find: FindSocket) {
+    // The program may have closed the socket.
+    let _ = find(inode).map(|socket| setsockopt(&socket, sockopt::TcpKeepIdle, &((idle / SECOND) as u32)));
+}
+
+impl Watch {
+    fn options(&mut self, inode: u64, find: FindSocket) -> Option<Options> {
+        *self.options.get_or_insert_with(|| Options::read(&find(inode)?).ok())
+    }
+
+    fn update(&mut self, socket: &TcpSocket, state: &TcpState, path: Path, now: i64, find: FindSocket) {
+        if std::mem::replace(&mut self.segments_in, state.segments_in) != state.segments_in {
+            if let (Peer::Probed(_), Some(Some(options))) = (self.peer, self.options) {
+                set_idle(socket.inode, options.idle, find);
+            }
+            self.heard = now;
+            self.peer = if path == Path::Cut { Peer::Silent } else { Peer::Answers };
+        }
+        let has_progress = std::mem::replace(&mut self.acknowledged, state.acknowledged) != state.acknowledged;
+        let is_stuck = path >= Path::Held && (state.has_unacknowledged || state.is_connecting || state.is_repeating);
+        self.stuck_since = is_stuck.then(|| self.stuck_since.filter(|_| !has_progress).unwrap_or(now));
+    }
+
+    /// Returns the time at which the kernel would end the connection, or at which this must be asked again.
+    fn outlook(&mut self, inode: u64, state: &TcpState, path: Path, now: i64, find: FindSocket) -> (Outlook, bool) {
+        let never = (Outlook::Until(i64::MAX), false);
+        if self.stuck_since.is_none() && (!state.has_keepalive || self.peer == Peer::Answers) {
+            return never;
+        }
+        let Some(options) = self.options(inode, find) else {
+            return never;
+        };
+        if let Some(since) = self.stuck_since {
+            let default = if state.is_connecting { CONNECT_LIMIT } else { DATA_LIMIT };
+            let end = since + options.user_timeout.unwrap_or(default);
+            // The acknowledgement may only be delayed.
+            return match end <= now && path != Path::Cut && !state.is_repeating {
+                true => (Outlook::Waits("an acknowledgement of TCP"), false),
+                false => (Outlook::Until(end), end <= now),
+            };
+        }
+        if let Peer::Doubtful(answered, changed) = self.peer {
+            self.heard += (answered - self.heard).max(0) / options.idle * options.idle;
+            let first = self.heard + options.idle;
+            let probe = first + ((changed - first).max(0) + options.interval - 1) / options.interval * options.interval;
+            if path == Path::Cut {
+                self.peer = Peer::Silent;
+            } else if now < probe {
+                return (Outlook::Until(probe), false);
+            } else {
+                set_idle(inode, SECOND, find);
+                self.peer = Peer::Probed(real_now() + PROBE_TIME);
+            }
+        }
+        if let Peer::Probed(until) = self.peer {
+            if real_now() < until {
+                return (Outlook::Waits("a keepalive probe of TCP"), false);
+            }
+            set_idle(inode, options.idle, find);
+            self.peer = Peer::Silent;
+        }
+        let end = self.heard + options.keepalive_limit();
+        (Outlook::Until(end), end <= now)
+    }
+}
+
+impl Flight {
+    /// Watches the network namespace of the calling thread.
+    pub fn open(host: Name) -> io::Result<Flight> {
+        Ok(Flight {
+            host,
+            connections: Connections::open()?,
+            watches: BTreeMap::new(),
+            changed: 0,
+            is_settled: false,
+        })
+    }
+
+    /// Notes that the faults have changed at the time `now` of the hosts.
+    pub fn note_change(&mut self, old: &Conditions, new: &Conditions, now: i64) -> io::Result<()> {
+        self.changed = real_now();
+        self.is_settled = false;
+        for (socket, _) in self.connections.list()? {
+            let [before, after] = [old, new].map(|conditions| path_to(self.host, socket.remote.ip(), conditions));
+            if let Some(watch) = self.watches.get_mut(&socket.cookie()).filter(|_| before != after) {
+                watch.peer = match watch.peer {
+                    Peer::Answers => Peer::Doubtful(now, now),
+                    Peer::Doubtful(answered, _) => Peer::Doubtful(answered, now),
+                    Peer::Silent => Peer::Doubtful(watch.heard, now),
+                    probed @ Peer::Probed(_) => probed,
+                };
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the connections whose time is over at `now`, and returns what the others wait for.
+    pub fn look(&mut self, conditions: &Conditions, now: i64, find: FindSocket) -> io::Result<Outlook> {
+        let quiet = real_now() - self.changed;
+        let mut earlier = std::mem::take(&mut self.watches);
+        let mut waits = None;
+        let mut next = i64::MAX;
+        for (socket, state) in self.connections.list()? {
+            let path = path_to(self.host, socket.remote.ip(), conditions);
+            let mut watch = earlier.remove(&socket.cookie()).unwrap_or(Watch {
+                segments_in: u32::MAX,
+                acknowledged: 0,
+                heard: now,
+                stuck_since: None,
+                peer: Peer::Answers,
+                options: None,
+            });
+            watch.update(&socket, &state, path, now, find);
+            match watch.outlook(socket.inode, &state, path, now, find) {
+                (_, true) => {
+                    self.connections.destroy(&socket)?;
+                    waits = Some("a timeout of TCP");
+                }
+                (Outlook::Waits(why), _) => waits = Some(why),
+                (Outlook::Until(time), _) => next = next.min(time),
+            }
+            waits = waits.or(in_flight(&state, path, quiet));
+            self.watches.insert(socket.cookie(), watch);
+        }
+        let outlook = waits.map_or(Outlook::Until(next), Outlook::Waits);
+        self.is_settled = outlook == Outlook::Until(i64::MAX) && conditions.paths.is_empty();
+        Ok(outlook)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_waits_only_for_data_that_can_arrive() {
+        let sent = TcpState {
+            has_unacknowledged: true,
+            ..TcpState::default()
+        };
+        let waits = |state: TcpState| {
+            [Path::Open, Path::Lossy, Path::Held, Path::Cut].map(|path| in_flight(&state, path, SECOND).is_some())
+        };
+        assert_eq!(
+            waits(sent),
+            [false, true, false, false],
+            "the acknowledgement is delayed"
+        );
+        let before_healing = TcpState {
+            sent_ago: SECOND,
+            ..sent
+        };
+        assert_eq!(waits(before_healing), [true, true, false, false]);
+        let behind_other_data = TcpState {
+            has_unsent: true,
+            ..sent
+        };
+        assert_eq!(waits(behind_other_data), [true, true, true, false]);
+        assert_eq!(waits(TcpState::default()), [false; 4]);
+    }
+
+    #[test]
+    fn a_user_timeout_replaces_the_number_of_probes() {
+        let limit = |user_timeout: Option<i64>| {
+            let options = Options {
+                user_timeout: user_timeout.map(|seconds| seconds * SECOND),
+                idle: 10 * SECOND,
+                interval: 5 * SECOND,
+                probes: 9,
+            };
+            options.keepalive_limit() / SECOND
+        };
+        assert_eq!([None, Some(1), Some(22)].map(limit), [55, 15, 25]);
+    }
+}

@@ -1,0 +1,274 @@
+//! Lets the clock of the run jump when nothing can happen before the next deadline.
+//!
+//! ```text
+//! look: do all threads sleep, and is nothing in flight? --> jump to the next deadline --> look ...
+//! ```
+//!
+//! The runner's thread does this while it waits for an event, so no action and no request begins meanwhile. The threads
+//! of the control process that read the hosts must sleep too, or an event would get the time after the jump.
+//!
+//! **Several pacers.** A message can pass from a host that is not read yet to one that was. Two looks in a row must
+//! therefore show the same processor times. All hosts then set their clocks before any of them ends a wait.
+use crate::clock::Clock;
+use crate::conditions::ActiveFaults;
+use crate::mailbox::Mailbox;
+use splitbrain_core::calendar::Skip;
+use splitbrain_core::speed::{Pacing, Speed, SpeedReport};
+use splitbrain_core::{Action, Name, Nanos};
+use splitbrain_host::backend::HostBackend;
+use splitbrain_host::clock::pace::{Conditions, PaceOrder, PaceReport, TimeLine, Window};
+use splitbrain_host::linux::threads::Crew;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+/// A shorter jump would cost more real time than it saves.
+const MIN_JUMP: Nanos = Nanos(200_000);
+/// Longest time by which the runner is late.
+const MAX_LATE: Nanos = Nanos::millis(50);
+/// Real time for which a look stays valid if the runner has sent nothing.
+const FRESH: Duration = Duration::from_millis(20);
+/// Shortest and longest real time until the next look at hosts that are busy.
+const PAUSE: [Duration; 2] = [Duration::from_micros(20), Duration::from_millis(20)];
+/// Real time after which the steps of a schedule no longer wait for programs that are always busy.
+const SKIP_PATIENCE: Duration = Duration::from_secs(120);
+/// Real time from which a run says what has kept it from jumping.
+const NOTABLE: Duration = Duration::from_secs(3);
+
+/// What the last look has shown, if all hosts slept.
+struct Lull {
+    seen: Instant,
+    next: Window,
+}
+
+pub(crate) struct Timekeeper {
+    backend: Arc<dyn HostBackend>,
+    clock: Clock,
+    mailbox: Arc<Mailbox>,
+    crew: Crew,
+    pub pacing: Pacing,
+    pub is_allowed: bool,
+    faults: ActiveFaults,
+    /// What the hosts were told last. `None` after an action, which may have started a pacer.
+    told: Option<Conditions>,
+    open_actions: usize,
+    lull: Option<Lull>,
+    /// The processor times of the last look. `None` if it has shown work.
+    activity: Option<Vec<i64>>,
+    has_several_pacers: bool,
+    /// Whether the runner has sent a request since the last look.
+    has_sent: bool,
+    began: Instant,
+    /// Real time at which the hosts last slept, and of the last look.
+    slept: Instant,
+    looked: Instant,
+    /// Real time at which the whole run was last idle.
+    idle: Instant,
+    /// Real time for which each cause has kept time from jumping.
+    busy: BTreeMap<String, Duration>,
+    pub skipped: Nanos,
+    /// Nanoseconds by which the hosts are ahead of the clock of the history.
+    uncounted: i64,
+    obstacle: Option<String>,
+}
+
+impl Timekeeper {
+    /// Starts the pacers. No process of the hosts may run yet.
+    pub fn start(
+        backend: Arc<dyn HostBackend>,
+        (clock, mailbox): (Clock, Arc<Mailbox>),
+        pacing: Pacing,
+        servers: Vec<Name>,
+    ) -> Timekeeper {
+        let today = Nanos::from(UNIX_EPOCH.elapsed().unwrap_or_default()) - clock.now();
+        let now = Instant::now();
+        let mut keeper = Timekeeper {
+            faults: ActiveFaults::new(
+                backend.cluster_layout(),
+                pacing.slack(),
+                servers,
+                backend.delays_in_run_time(),
+            ),
+            backend,
+            clock,
+            mailbox,
+            crew: Crew::own(),
+            pacing,
+            is_allowed: false,
+            told: None,
+            open_actions: 0,
+            lull: None,
+            activity: None,
+            has_several_pacers: false,
+            has_sent: false,
+            began: now,
+            slept: now,
+            looked: now,
+            idle: now,
+            busy: BTreeMap::new(),
+            skipped: Nanos::ZERO,
+            uncounted: pacing.start.map_or(0, |start| (start - today).0.cast_signed()),
+            obstacle: None,
+        };
+        let reports = keeper.ask(PaceOrder::Follow(keeper.line()));
+        keeper.has_several_pacers = reports.is_some_and(|reports| reports.len() > 1);
+        keeper
+    }
+
+    fn line(&self) -> TimeLine {
+        self.clock.line().ahead_by(self.uncounted)
+    }
+
+    /// Returns the answers of all pacers, or `None` if one of them has met an obstacle.
+    fn ask(&mut self, order: PaceOrder) -> Option<Vec<PaceReport>> {
+        let answers = self.backend.pace(order).and_then(|reports| {
+            match reports.iter().find_map(|report| report.obstacle.clone()) {
+                Some(why) => Err(why),
+                None => Ok(reports),
+            }
+        });
+        let masked = |why: &String| self.backend.logs().secrets_to_mask().mask(why);
+        self.obstacle = self.obstacle.take().or(answers.as_ref().err().map(masked));
+        answers.ok()
+    }
+
+    /// Notes that the runner has sent a request to a host.
+    pub fn note_request(&mut self) {
+        self.has_sent = true;
+        self.lull = None;
+        self.activity = None;
+    }
+
+    /// Notes that an action begins. Time does not jump until it has ended.
+    pub fn begin_action(&mut self, action: &Action) {
+        self.note_request();
+        self.open_actions += 1;
+        self.faults.apply(action);
+        self.told = None;
+    }
+
+    pub fn end_action(&mut self) {
+        self.open_actions -= 1;
+        self.looked = Instant::now();
+    }
+
+    /// Gives the hosts the line, lets them end the waits that are due, and finds out whether they sleep again.
+    fn look(&mut self) -> Option<()> {
+        self.lull = None;
+        if self.told.is_none() {
+            self.told = Some(self.faults.conditions());
+            self.ask(PaceOrder::Assume(self.told.clone()?))?;
+        }
+        if self.has_sent && self.crew.is_busy() {
+            return None;
+        }
+        self.has_sent = false;
+        let reports = self.ask(PaceOrder::Look(self.line()))?;
+        let seen = Instant::now();
+        let elapsed = seen - std::mem::replace(&mut self.looked, seen);
+        if let Some(why) = reports.iter().find_map(|report| report.busy.clone()) {
+            *self.busy.entry(why).or_default() += elapsed;
+            self.activity = None;
+            return None;
+        }
+        let activity = Some(reports.iter().map(|report| report.activity).collect());
+        let is_repeated = std::mem::replace(&mut self.activity, activity) == self.activity;
+        self.slept = seen;
+        let next = Window::of_next_jump(reports.iter().map(|report| report.next));
+        self.lull = (is_repeated || !self.has_several_pacers).then_some(Lull { seen, next });
+        Some(())
+    }
+
+    /// Returns when the next wait of the hosts must end, if the whole run is idle.
+    fn find_lull(&mut self) -> Option<Window> {
+        if self.lull.as_ref().is_none_or(|lull| lull.seen.elapsed() > FRESH) {
+            self.look()?;
+        }
+        let next = self.lull.as_ref()?.next;
+        (self.mailbox.is_empty() && !self.crew.is_busy() && self.mailbox.is_empty()).then_some(next)
+    }
+
+    /// Gives all hosts the line that has just changed.
+    fn release(&mut self) {
+        if self.has_several_pacers {
+            self.ask(PaceOrder::Follow(self.line()));
+        }
+        self.activity = None;
+        self.has_sent = false;
+        self.look();
+    }
+
+    /// Returns the real time that must pass before the speed of the run allows this jump.
+    fn time_to_afford(&self, jump: Nanos) -> Duration {
+        match self.pacing.speed {
+            Speed::Auto => Duration::ZERO,
+            Speed::Fixed(factor) => {
+                let needed = Duration::from(self.skipped + jump).checked_div(factor - 1);
+                needed.map_or(Duration::MAX, |needed| needed.saturating_sub(self.began.elapsed()))
+            }
+        }
+    }
+
+    /// Jumps once toward `until`, if the run is idle. Returns the real time for which the caller should wait for an
+    /// event before it calls again.
+    pub fn advance(&mut self, until: Nanos) -> Duration {
+        if !self.is_allowed || self.pacing.speed == Speed::REAL || self.open_actions > 0 || self.obstacle.is_some() {
+            return Duration::MAX;
+        }
+        if let Some(why) = self.faults.needs_real_time() {
+            let elapsed = std::mem::replace(&mut self.looked, Instant::now()).elapsed();
+            *self.busy.entry(why.into()).or_default() += elapsed;
+            return Duration::MAX;
+        }
+        let Some(next) = self.find_lull() else {
+            return (self.idle.elapsed() / 8).clamp(PAUSE[0], PAUSE[1]);
+        };
+        self.idle = Instant::now();
+        let of_hosts = |time: i64| Nanos(time.saturating_sub(self.line().now()).max(0).cast_unsigned());
+        let own = until - self.clock.now();
+        let tolerance = self.pacing.slack().min(MAX_LATE);
+        // The runner shares the jump of the hosts if this is close.
+        let jump = match of_hosts(next.due) {
+            due if own > of_hosts(next.latest) => due,
+            due if due <= own + tolerance => due.max(own),
+            _ => own,
+        };
+        let wait = self.time_to_afford(jump).min(jump.into());
+        if jump < MIN_JUMP || !wait.is_zero() {
+            self.lull = None;
+            return if jump < MIN_JUMP { jump.into() } else { wait };
+        }
+        self.clock.jump(jump);
+        self.skipped += jump;
+        self.release();
+        Duration::ZERO
+    }
+
+    /// Implements [`splitbrain_core::World::skip`].
+    pub fn skip(&mut self, skip: Skip) -> Result<bool, String> {
+        let may_skip = self.obstacle.is_none() && self.open_actions == 0;
+        let is_skipped = may_skip && (self.find_lull().is_some() || self.slept.elapsed() > SKIP_PATIENCE);
+        if is_skipped {
+            match skip.counted {
+                true => self.clock.jump(skip.duration),
+                false => self.uncounted += skip.duration.0.cast_signed(),
+            }
+            self.release();
+        }
+        self.obstacle.clone().map_or(Ok(is_skipped), Err)
+    }
+
+    /// Implements [`splitbrain_core::World::speed_report`].
+    pub fn report(&self) -> SpeedReport {
+        let longest = self.busy.iter().max_by_key(|(_, time)| **time);
+        let notable = longest.filter(|(_, time)| **time > NOTABLE.max(self.began.elapsed() / 2));
+        SpeedReport {
+            factor: 1,
+            proof: None,
+            obstacle: self.obstacle.clone(),
+            skipped: Some(self.skipped),
+            slack: Some(self.pacing.slack()),
+            busy: notable.map(|(why, _)| self.backend.logs().secrets_to_mask().mask(why)),
+        }
+    }
+}
