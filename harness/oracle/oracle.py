@@ -33,6 +33,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--index", type=int, nargs="+", help="run only these cases")
     parser.add_argument("--only", nargs="+", default=[], metavar="VALUE", help="with --seed: values of all cases")
     parser.add_argument("--speed", metavar="N|auto", help="speed of all cases (default: that of their command)")
+    parser.add_argument("--tls", action="store_true", help="let the programs verify their servers with TLS")
     parser.add_argument("--jobs", type=int, default=6, help="cases at a time (default: 6)")
     parser.add_argument("--folder", type=Path, default=TARGET / "oracle", help="for the drivers and the kept cases")
     parser.add_argument("--keep", action="store_true", help="also keep the folders of right verdicts")
@@ -52,7 +53,7 @@ def run_case(index: int, case: Case, installed: tools.Tools, options: argparse.N
     is_selected = options.seed is None
     folder = options.folder.resolve() / "cases" / f"{'ci' if is_selected else options.seed}-{index}"
     shutil.rmtree(folder, ignore_errors=True)
-    arguments = [*plans.prepare(case, folder, installed), "--seed", str(index)]
+    arguments = [*plans.prepare(case, folder, installed, options.tls), "--seed", str(index)]
     arguments += ["--speed", options.speed] if options.speed else []
     (folder / "case.txt").write_text(f"{case}\nsplitbrain {' '.join(arguments)}\n")
     begun = time.monotonic()

@@ -79,7 +79,7 @@ def outage(case: Case) -> float:
     return case.lease + max(1, case.period)
 
 
-def plan(case: Case, folder: Path, tools: Tools) -> dict[str, Any]:
+def plan(case: Case, folder: Path, tools: Tools, tls: bool) -> dict[str, Any]:
     # `test` can start several runs, so each one gets a folder of its own.
     new_folder = "ln -s $(mktemp -d /truth/run-XXXXXX) /shared/run && chmod 755 /shared/run/"
     invariants: dict[str, Any] = {"copy": {"command": "sh copy-receipts"}}
@@ -101,6 +101,7 @@ def plan(case: Case, folder: Path, tools: Tools) -> dict[str, Any]:
         "shared": ["/shared"],
         "invariants": invariants,
         "candidate": candidate,
+        "tls": {"servers": tls},
     }
     written: dict[str, Any] = {
         "candidates": 2,
@@ -123,19 +124,19 @@ def toml(value: Any) -> str:
     return json.dumps(value)
 
 
-def prepare(case: Case, folder: Path, tools: Tools) -> list[str]:
+def prepare(case: Case, folder: Path, tools: Tools, tls: bool) -> list[str]:
     (folder / "truth").mkdir(parents=True)
     # For root, the tested processes run as the user nobody.
     (folder / "truth").chmod(0o777)
     for replica in (1, 2):
-        (folder / f"c{replica}.json").write_text(json.dumps(steps.settings(case, replica), indent=1))
+        (folder / f"c{replica}.json").write_text(json.dumps(steps.settings(case, replica, tls), indent=1))
     (folder / "schema").write_text(data.schema(case))
     # The last wait lets the answers to all copied writes arrive.
     (folder / "copy-receipts").write_text(
         f"{data.dump_command(case)} >receipts && cp receipts /shared/run/copy && mv /shared/run/copy "
         "/shared/run/receipts\necho $? >>/shared/run/copies\nsleep 0.2\n"
     )
-    lines = [f"{key} = {toml(value)}\n" for key, value in plan(case, folder, tools).items()]
+    lines = [f"{key} = {toml(value)}\n" for key, value in plan(case, folder, tools, tls).items()]
     (folder / "plan.toml").write_text("".join(lines))
     arguments = ["test" if case.command == "test" else "run", "plan.toml", "--json"]
     if case.command in ("scenario", "test"):

@@ -24,6 +24,13 @@ URLS = {
     "redis": "redis://redis:6379",
     "etcd": "http://etcd:2379",
 }
+TLS_URLS = {
+    "postgres": URLS["postgres"].replace("disable", "verify-full"),
+    "mariadb": URLS["mariadb"],
+    "mongodb": URLS["mongodb"] + "&tls=true",
+    "redis": "rediss://redis:6380",
+    "etcd": "https://etcd:2479",
+}
 TURNS_OF_REPLICA = 100_000_000
 
 
@@ -147,11 +154,12 @@ def encode(steps: list[Step]) -> list[dict[str, Any]]:
     ]
 
 
-def settings(case: Case, replica: int) -> dict[str, Any]:
+def settings(case: Case, replica: int, tls: bool) -> dict[str, Any]:
     def server(kind: str, session: list[str]) -> dict[str, Any]:
         # Without the journal, a kill of MongoDB loses acknowledged writes.
         options = "&journal=true" if kind == "mongodb" and case.kills_database else ""
-        return {"kind": kind, "url": URLS[kind] + options, "prepares": case.sending == "prepared", "session": session}
+        url = (TLS_URLS if tls else URLS)[kind] + options
+        return {"kind": kind, "url": url, "tls": tls, "prepares": case.sending == "prepared", "session": session}
 
     return {
         "host": f"c{replica}",

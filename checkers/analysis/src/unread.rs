@@ -33,7 +33,7 @@ impl UnreadConnections {
     pub fn apply_event(&mut self, event: &Event) {
         if let Body::Unread(from, traffic) = &event.body
             && !traffic.lost
-            && traffic.why != UnreadTraffic::CUT_REQUEST
+            && ![UnreadTraffic::CUT_REQUEST, UnreadTraffic::DECLARED].contains(&traffic.why.as_str())
             && let Some(to) = traffic.peer.rsplit_once(':').and_then(|(host, _)| host.parse().ok())
         {
             // A server with TLS answers the test of its port with an alert, which looks like an unknown protocol.
@@ -56,6 +56,12 @@ impl UnreadConnections {
     /// Returns one connection for each host and port.
     pub fn all(&self) -> impl Iterator<Item = &UnreadConnection> {
         self.0.values()
+    }
+
+    /// Returns those with TLS.
+    pub fn encrypted(&self) -> impl Iterator<Item = &UnreadConnection> {
+        self.all()
+            .filter(|connection| connection.traffic.why == UnreadTraffic::ENCRYPTED)
     }
 
     /// Returns the connections to the servers at which a witness has seen the lock, or to any server if none has.

@@ -258,6 +258,17 @@ impl WriteLog {
 
     fn problem_of(&self, position: usize, pattern: &str) -> Option<String> {
         let Some(matches) = self.matches.get(&position) else {
+            let hidden: Vec<_> = self
+                .connections
+                .encrypted()
+                .map(|connection| connection.describe())
+                .collect();
+            if !hidden.is_empty() {
+                return Some(format!(
+                    "{}, so no request matched writes = '{pattern}'",
+                    hidden.join("; ")
+                ));
+            }
             let unread = self.lost.as_ref().or(self.unreadable.as_ref());
             return Some(format!(
                 "no request matched writes = '{pattern}'; {}{}: correct the pattern, or see `splitbrain man writes`",

@@ -9,6 +9,7 @@ use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResul
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
 use splitbrain_host::linux::threads::spawn_named;
 use splitbrain_host::logs::Logs;
+use splitbrain_host::network::tap;
 use splitbrain_host::network::tap::FindingSink;
 use std::sync::mpsc::{Receiver, channel};
 
@@ -92,8 +93,8 @@ impl<C: UserContainers> HostBackend for ContainerHosts<C> {
         self.0.pace(order)
     }
 
-    fn start_tap(&self, host: Name, patterns: &[String], sink: FindingSink) -> Result<(), String> {
-        self.0.fleet().start_tap(host, patterns, sink)
+    fn start_tap(&self, host: Name, settings: &tap::Settings, sink: FindingSink) -> Result<(), String> {
+        self.0.fleet().start_tap(host, settings, sink)
     }
 
     fn process_exits(&self) -> Receiver<ProcessExit> {

@@ -5,6 +5,7 @@
 use crate::clock::pace::{PaceOrder, PaceReport};
 use crate::logs::{LogConfig, Logs};
 use crate::network::stand_in;
+use crate::network::tap;
 use crate::network::tap::FindingSink;
 use splitbrain_core::FaultBypass;
 use splitbrain_core::system::Stdio;
@@ -30,6 +31,11 @@ pub struct HostFile {
 }
 
 impl HostFile {
+    /// Returns `true` if the file is text with a private key.
+    pub fn has_pem_key(&self) -> bool {
+        str::from_utf8(&self.content).is_ok_and(|text| text.contains(crate::network::tls::Pem::MARK))
+    }
+
     /// Writes the file into `dir`. If `append` is true, adds the content to the end of an existing file.
     pub fn write(&self, dir: &Path, append: bool) -> std::io::Result<()> {
         std::fs::create_dir_all(dir)?;
@@ -39,7 +45,12 @@ impl HostFile {
             std::fs::create_dir(folder)?;
             std::os::unix::fs::chown(folder, Some(owner.uid()), Some(owner.gid())).ok();
         }
-        let mode = if self.executable { 0o755 } else { 0o644 };
+        let mode = match () {
+            () if self.executable => 0o755,
+            // PostgreSQL and its clients refuse a key that others can read.
+            () if self.has_pem_key() => 0o600,
+            () => 0o644,
+        };
         let mut file = std::fs::File::options()
             .create(true)
             .write(true)
@@ -136,7 +147,7 @@ pub trait HostBackend: Send + Sync {
     }
     /// Starts the tap of a host, which lasts for the run. `sink` gets times on the raw clock of the control process,
     /// and must not block.
-    fn start_tap(&self, _host: Name, _patterns: &[String], _sink: FindingSink) -> Result<(), String> {
+    fn start_tap(&self, _host: Name, _settings: &tap::Settings, _sink: FindingSink) -> Result<(), String> {
         Err("this environment has no tap: use the key work or job instead".into())
     }
     /// Starts the stand-in of a host, after its tap and before its processes.

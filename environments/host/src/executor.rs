@@ -9,6 +9,7 @@ use crate::clock::{ClockFaults, HostClockUndo};
 use crate::disk::Disks;
 use crate::impairments::{CommandUndo, ImpairedHost, Injection};
 use crate::network::stand_in;
+use crate::network::tap;
 use crate::network::tap::FindingSink;
 use crate::processes::{self, ProcessLookup, ProcessTable, SpawnSpec};
 use nix::unistd::Pid;
@@ -119,9 +120,9 @@ impl Executor {
     }
 
     /// Starts the tap of `host`, which lasts until [`Executor::shut_down`].
-    pub fn start_tap(&mut self, host: Name, patterns: &[String], sink: FindingSink) -> Result<(), String> {
+    pub fn start_tap(&mut self, host: Name, settings: &tap::Settings, sink: FindingSink) -> Result<(), String> {
         let (impaired, table) = self.impaired(host);
-        impaired.start_tap(table, patterns, sink).map_err(|e| e.to_string())
+        impaired.start_tap(table, settings, sink).map_err(|e| e.to_string())
     }
 
     /// Starts the stand-in of `host`, which lasts as long as this process. A tap must start first.

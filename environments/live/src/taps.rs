@@ -3,14 +3,15 @@ use crate::clock::Clock;
 use crate::mailbox::{Item, Mailbox};
 use crate::samples::Samples;
 use anyhow::{Result, anyhow};
+use splitbrain_core::deploy::Tls;
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::steps::StepEvent;
-use splitbrain_core::writes::{WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
+use splitbrain_core::writes::{UnreadTraffic, WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
 use splitbrain_core::{Name, Nanos, UnsolicitedEvent, WorldEvent};
 use splitbrain_host::backend::HostBackend;
 use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::network::stand_in;
-use splitbrain_host::network::tap::{Finding, Patterns};
+use splitbrain_host::network::tap::{self, Finding, Patterns, relay};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -30,6 +31,10 @@ pub struct Taps {
     pub has_steps: bool,
     /// Whether a connection can be older than the tap. It then does not show its database.
     pub is_attached: bool,
+    /// What their relays do.
+    pub relay: relay::Settings,
+    /// The table of the plan.
+    pub tls: Tls,
 }
 
 impl Taps {
@@ -40,6 +45,10 @@ impl Taps {
         patterns.extend(self.begins.as_deref().map(Patterns::of_begins));
         let has_writes = !patterns.is_empty() || !has_steps;
         patterns.extend((!has_writes).then(|| Patterns::NO_WRITES.to_string()));
+        let settings = tap::Settings {
+            patterns: patterns.clone(),
+            relay: self.relay.clone(),
+        };
         let start = |&host: &Name| {
             let places = &backend.cluster_layout().host_locations;
             let mailbox = mailbox.clone();
@@ -51,6 +60,7 @@ impl Taps {
                 first_uses: first_uses.clone(),
                 is_survey: patterns.is_empty(),
                 is_attached: self.is_attached,
+                tls: self.tls.clone(),
             };
             let samples = patterns.is_empty().then(Samples::default);
             let post = move |finding| {
@@ -76,7 +86,7 @@ impl Taps {
                     event: WorldEvent::EventReported { host, what },
                 });
             };
-            let started = backend.start_tap(host, &patterns, Arc::new(post));
+            let started = backend.start_tap(host, &settings, Arc::new(post));
             // Without writes, the run still has the lines and the pages.
             let started = started.or_else(|why| if self.patterns.is_empty() { Ok(()) } else { Err(why) });
             started.map_err(|why| anyhow!("observe.writes cannot read the requests of {host}: {why}"))
@@ -104,6 +114,7 @@ struct Translator {
     first_uses: FirstUses,
     is_survey: bool,
     is_attached: bool,
+    tls: Tls,
     names: BTreeMap<IpAddr, Name>,
     secrets: Secrets,
     clock: Clock,
@@ -195,6 +206,9 @@ impl Translator {
                 if let Some(to) = to {
                     let name = self.names.get(&to.ip());
                     traffic.peer = name.map_or(to.to_string(), |name| format!("{name}:{}", to.port()));
+                }
+                if !traffic.lost && self.tls.leaves_unread(&traffic.peer) {
+                    traffic.why = UnreadTraffic::DECLARED.into();
                 }
                 Some(UnsolicitedEvent::Unread(Box::new(traffic)))
             }

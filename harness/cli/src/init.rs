@@ -400,6 +400,7 @@ fn draft(args: &InitArgs) -> Result<Plan, Failure> {
     };
     let mut plan = program.add_to(&plan)?;
     plan.deploy.schedule = args.schedule.clone().or(plan.deploy.schedule.take());
+    plan.deploy.tls.servers |= args.tls;
     plan.deploy.load = args.load.clone().or(plan.deploy.load.take());
     plan.deploy.time_zone = args.time_zone.clone().or(plan.deploy.time_zone.take());
     if !args.outside.is_empty() {

@@ -26,6 +26,7 @@ const PAGES: &[(&str, &str)] = pages![
     "keys",
     "clients",
     "witness",
+    "tls",
     "writes",
     "definitions",
     "faults",

@@ -33,6 +33,7 @@ mod observe;
 mod selector;
 mod servers;
 mod survey;
+mod tls;
 
 pub use answer::{Answer, is_outside_name};
 pub use client::Client;
@@ -42,6 +43,7 @@ pub use observe::{Effects, Observe, SignalKey, WorkloadCommands, WriterRun, has_
 pub use selector::{Scalar, Selector};
 pub use servers::ServerKind;
 pub use survey::Observation;
+pub use tls::Tls;
 
 use crate::calendar::TimeChange;
 use crate::machines::Machine;
@@ -186,6 +188,9 @@ pub struct Deploy {
     /// a table with a command.
     #[serde(skip_serializing_if = "is_default")]
     pub invariants: BTreeMap<String, Invariant>,
+    /// Table about [connections with TLS](tls.md). Default: the run reads those whose keys it gives to its hosts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: Tls,
 }
 
 impl Default for Deploy {
@@ -223,6 +228,7 @@ impl Default for Deploy {
             period: None,
             load: None,
             invariants: BTreeMap::new(),
+            tls: Tls::default(),
         }
     }
 }

@@ -4,6 +4,9 @@ use crate::writes::{WriteFault, WriteOutcome, WriteProtocol};
 use crate::{FaultKind, Name, Nanos, is_default};
 use serde::{Deserialize, Serialize};
 
+/// The verb of a watch of Kubernetes. As the step of `answer-is-late`, it stands for all watches, also the open ones.
+pub const WATCH: &str = "WATCH";
+
 named_enum! {
     /// What happens to a caught request.
     pub enum Disturbance: "disturbance" {

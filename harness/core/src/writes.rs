@@ -1,5 +1,4 @@
 //! The key `writes` of the table `observe`, and the events of the tap, which reads the requests of the replicas.
-mod plaintext;
 
 use crate::named::named_enum;
 use crate::{Name, Nanos, Token, is_default};
@@ -41,7 +40,7 @@ named_enum! {
         Etcd = "etcd",
         /// ZooKeeper.
         ZooKeeper = "zookeeper",
-        /// HTTP/1.
+        /// HTTP/1, HTTP/2, or gRPC to another server than etcd.
         Http = "http",
         /// SMTP, which only the stand-in reads.
         Smtp = "smtp",
@@ -223,6 +222,8 @@ pub struct UnreadTraffic {
 impl UnreadTraffic {
     /// Value of `why` for TLS. Stored histories have it, so it must not change.
     pub const ENCRYPTED: &str = "it is encrypted";
+    /// Value of `why` for a connection that the key `unread` names.
+    pub const DECLARED: &str = "the plan leaves it unread";
     /// Value of `why` for a single request. Its connection stays readable.
     pub const CUT_REQUEST: &str = "a request is too long, or its rows are binary or in a file";
 
@@ -233,8 +234,8 @@ impl UnreadTraffic {
         let why = &self.why;
         match why.as_str() {
             UnreadTraffic::ENCRYPTED => format!(
-                "traffic of {host}{to}{peer} was not read ({why}; {})",
-                plaintext::remedy(peer)
+                "traffic of {host}{to}{peer} was not read (it has TLS, and the run lacks a key: add its file to `keys` \
+                 in [deploy.tls], or the connection to `unread`)"
             ),
             _ => format!("traffic of {host}{to}{peer} was not read ({why})"),
         }

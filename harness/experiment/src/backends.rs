@@ -9,6 +9,8 @@ mod hosts;
 mod outside;
 mod run_flags;
 mod start;
+#[cfg(feature = "hosts")]
+mod tls;
 
 pub(crate) use flags::arguments_of;
 pub use flags::{Flag, FlagValueKind, all_flags, flags_for_plan};

@@ -1,14 +1,64 @@
 //! The TLS of the drivers. That of MySQL is a part of its library, and follows the same rules.
 //!
 //! By default, it accepts any certificate, because test clusters sign their own, and are reached under other names.
+//! A server that asks for a certificate gets one that a program of the run has.
 use crate::connection::Failure;
 use crate::transport::Stream;
 use crate::url::{Host, Trust, Verify};
+use openssl::pkcs12::Pkcs12;
+use openssl::pkey::{PKey, Private};
 use openssl::ssl::{Ssl, SslContext, SslMethod, SslVerifyMode};
+use openssl::stack::Stack;
 use openssl::x509::{X509, X509VerifyResult};
+use splitbrain_core::deploy::Tls;
 use std::error::Error;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio_openssl::SslStream;
+
+const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
+
+/// Which of the identities of the run this process shows.
+static CHOSEN: AtomicUsize = AtomicUsize::new(0);
+
+fn identities() -> Vec<String> {
+    let all = std::env::var(Tls::IDENTITIES_VARIABLE).unwrap_or_default();
+    all.split(KEY_BEGINS)
+        .skip(1)
+        .map(|rest| format!("{KEY_BEGINS}{rest}"))
+        .collect()
+}
+
+pub(crate) fn count_identities() -> usize {
+    identities().len()
+}
+
+/// Lets the further connections of this process show the next identity.
+pub(crate) fn try_next_identity() {
+    CHOSEN.fetch_add(1, Ordering::Relaxed);
+}
+
+/// Returns the key and the certificates of this process.
+fn identity() -> Option<(PKey<Private>, Vec<X509>)> {
+    let all = identities();
+    let own = all
+        .get(CHOSEN.load(Ordering::Relaxed).checked_rem(all.len())?)?
+        .as_bytes();
+    PKey::private_key_from_pem(own).ok().zip(X509::stack_from_pem(own).ok())
+}
+
+/// Returns the identity as an archive of PKCS #12 with an empty password.
+pub(crate) fn identity_archive() -> Option<Vec<u8>> {
+    let (key, chain) = identity()?;
+    let mut issuers = Stack::new().ok()?;
+    chain
+        .iter()
+        .skip(1)
+        .try_for_each(|issuer| issuers.push(issuer.clone()))
+        .ok()?;
+    let archive = Pkcs12::builder().pkey(&key).cert(chain.first()?).ca(issuers).build2("");
+    archive.ok()?.to_der().ok()
+}
 
 pub(crate) async fn start(stream: Stream, host: &Host, trust: Trust<'_>) -> Result<Stream, Failure> {
     let failed = |why: String| Failure::NotDone(format!("TLS with {} failed: {why}", host.name));
@@ -29,6 +79,15 @@ fn prepare(stream: Stream, host: &Host, trust: Trust<'_>) -> Result<SslStream<St
         for certificate in X509::stack_from_pem(&read_authorities(authorities)?)? {
             context.cert_store_mut().add_cert(certificate)?;
         }
+    }
+    if let Some((key, chain)) = identity()
+        && let Some((own, issuers)) = chain.split_first()
+    {
+        context.set_certificate(own)?;
+        context.set_private_key(&key)?;
+        issuers
+            .iter()
+            .try_for_each(|issuer| context.add_extra_chain_cert(issuer.clone()))?;
     }
     let mut ssl = Ssl::new(&context.build())?;
     let ip = host.name.parse().ok();
@@ -55,7 +114,6 @@ pub(crate) fn read_authorities(authorities: &str) -> Result<Vec<u8>, String> {
 mod tests {
     use super::*;
     use crate::Url;
-    use openssl::pkey::{PKey, Private};
     use openssl::{asn1::Asn1Time, hash::MessageDigest, x509::X509Name};
 
     /// Returns a certificate for the host `db` that signs itself, and its key.

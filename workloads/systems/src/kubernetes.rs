@@ -7,6 +7,7 @@
 //! Clients connect over HTTPS, but do not verify the certificate. They authenticate with the bearer token `splitbrain`.
 //! The token is not a secret, because only the hosts of the run can reach the servers.
 use crate::etcd::server as etcd;
+use splitbrain_core::deploy::Tls;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::{installed_program_spec, path_to_string};
 use splitbrain_frame::service::CoordinationService;
@@ -60,6 +61,8 @@ fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> 
     // The server creates its certificate before it reads the key for service accounts, so one key serves both purposes.
     // A kill can leave an incomplete certificate, so each start creates a new one.
     let script = format!(r#"rm -rf "$0" && echo {TOKEN},admin,admin,system:masters >"$1" && shift && exec "$@""#);
+    let own = plan.deploy.certifies_servers().then(|| file(Tls::SERVER_FILE));
+    let key = own.clone().unwrap_or_else(|| file("pki/apiserver.key"));
     let flags = [
         ("--etcd-servers", etcd::client_url(site.host_locations[&etcd_host].ip)),
         ("--bind-address", place.ip.to_string()),
@@ -67,8 +70,8 @@ fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> 
         ("--secure-port", PORT.to_string()),
         ("--cert-dir", file("pki")),
         ("--token-auth-file", file("tokens.csv")),
-        ("--service-account-key-file", file("pki/apiserver.key")),
-        ("--service-account-signing-key-file", file("pki/apiserver.key")),
+        ("--service-account-key-file", key.clone()),
+        ("--service-account-signing-key-file", key),
         ("--service-account-issuer", "https://splitbrain.invalid".to_string()),
         ("--service-cluster-ip-range", "10.96.0.0/24".to_string()),
         ("--endpoint-reconciler-type", "none".to_string()),
@@ -78,5 +81,9 @@ fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> 
     let mut argv = shell.map(str::to_string).to_vec();
     argv.push(options::resolve_program_path(plan, &SERVER));
     argv.extend(flags.map(|(flag, value)| format!("{flag}={value}")));
+    argv.extend(
+        own.iter()
+            .flat_map(|file| ["cert", "private-key"].map(|part| format!("--tls-{part}-file={file}"))),
+    );
     installed_program_spec(host, "kube-apiserver", argv)
 }

@@ -1,4 +1,5 @@
 //! One MongoDB server as the service `mongodb`. It belongs to no replica set, and needs no login.
+use splitbrain_core::deploy::Tls;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::installed_program_spec;
 use splitbrain_frame::service::CoordinationService;
@@ -29,16 +30,25 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
 };
 
 const SCRIPT: &str = r#"mkdir -p mongodb && exec "$0" --dbpath mongodb --bind_ip "$1" --nounixsocket --quiet \
-    --wiredTigerCacheSizeGB 0.25 --setParameter diagnosticDataCollectionEnabled=false"#;
+    --wiredTigerCacheSizeGB 0.25 --setParameter diagnosticDataCollectionEnabled=false $2"#;
 
 fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> ProcessSpec {
     let program = options::resolve_program_path(plan, &SERVER);
+    let tls = plan.deploy.tls.servers.then(|| {
+        let files = format!(
+            "--tlsCertificateKeyFile {} --tlsCAFile {}",
+            Tls::SERVER_FILE,
+            Tls::AUTHORITY_FILE
+        );
+        format!("--tlsMode allowTLS --tlsAllowConnectionsWithoutCertificates {files}")
+    });
     let argv = [
         "/bin/sh",
         "-c",
         SCRIPT,
         &program,
         &site.host_locations[&host].ip.to_string(),
+        &tls.unwrap_or_default(),
     ];
     installed_program_spec(host, SERVICE.name, argv.map(str::to_string).to_vec())
 }

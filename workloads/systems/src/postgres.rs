@@ -2,6 +2,7 @@
 //!
 //! The server has its default settings, and accepts the user `postgres` without a password from every host of the run.
 use crate::data_template;
+use splitbrain_core::deploy::Tls;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::{ClusterLayout, Environment, FaultKind, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::installed_program_spec;
@@ -49,7 +50,7 @@ const START: &str = r#"    echo 'host all all all trust' >>postgresql.new/pg_hba
     mv postgresql.new postgresql && sync .
 } || exit
 rm -f postgresql/postmaster.pid
-exec "$0" -D postgresql -h "$2,127.0.0.1" -k '' -c shared_buffers=16MB -c dynamic_shared_memory_type=mmap"#;
+exec "$0" -D postgresql -h "$2,127.0.0.1" -k '' -c shared_buffers=16MB -c dynamic_shared_memory_type=mmap $3"#;
 
 fn check_plan(plan: &Plan) -> Result<(), String> {
     if matches!(plan.environment, Environment::Local | Environment::Docker) && plan.hosts.isolation == Isolation::Off {
@@ -67,7 +68,14 @@ fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> 
     };
     let program = options::resolve_program_path(plan, &SERVER);
     let ip = site.host_locations[&host].ip;
-    let argv = ["/bin/sh", "-c", &script(), &program, sync, &ip.to_string()];
+    let tls = match plan.deploy.tls.servers {
+        true => format!(
+            "-c ssl=on -c ssl_cert_file=../{0} -c ssl_key_file=../{0}",
+            Tls::SERVER_FILE
+        ),
+        false => String::new(),
+    };
+    let argv = ["/bin/sh", "-c", &script(), &program, sync, &ip.to_string(), &tls];
     installed_program_spec(host, "postgres", argv.map(str::to_string).to_vec())
 }
 

@@ -8,6 +8,16 @@ use splitbrain_frame::manifest::cluster_requirements;
 use splitbrain_frame::service::CoordinationService;
 use std::net::SocketAddr;
 
+const WITH_TLS: [&str; 7] = [
+    "etcd",
+    "kubernetes",
+    "mariadb",
+    "mongodb",
+    "postgres",
+    "redis",
+    "zookeeper",
+];
+
 /// The built-in servers of one kind.
 pub(crate) struct ServerGroup<'a> {
     pub selection: Selection<'a>,
@@ -55,6 +65,12 @@ pub(crate) fn check(plan: &Plan) -> Result<(), String> {
     let groups = parse(plan)?;
     if groups.len() > 1 && plan.nodes > 0 {
         return Err("--nodes cannot count several kinds of servers: remove it, and write NAME:COUNT".into());
+    }
+    if plan.deploy.tls.servers && !services(plan).any(|service| WITH_TLS.contains(&service.name)) {
+        return Err(format!(
+            "the key servers in [deploy.tls] needs built-in servers with TLS: {}",
+            WITH_TLS.join(", ")
+        ));
     }
     for &CoordinationService { name, backend_host, .. } in services(plan) {
         if services(plan).filter(|other| other.name == name).count() > 1 {

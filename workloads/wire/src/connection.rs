@@ -3,7 +3,7 @@
 use crate::decoder::{Decoder, Ledger, MAX_STATE, Result};
 use crate::event::{Direction, Event, Protocol, Unreadable};
 use crate::stream::Stream;
-use crate::{etcd, http, mongodb, mysql, postgres, redis, zookeeper};
+use crate::{http, http2, mongodb, mysql, postgres, redis, zookeeper};
 
 /// The reader of one TCP connection.
 #[derive(Default)]
@@ -37,9 +37,10 @@ impl Connection {
                 } else {
                     recognise(direction, bytes)?
                 };
-                self.reader = self
-                    .protocol
-                    .map(|protocol| (decoder(protocol, self.joined), Ledger::new(protocol)));
+                self.reader = self.protocol.map(|protocol| match is_http2(direction, bytes) {
+                    true => (Box::<http2::Http2>::default() as _, Ledger::new(protocol)),
+                    false => (decoder(protocol, self.joined), Ledger::new(protocol)),
+                });
             }
             let Some((decoder, ledger)) = &mut self.reader else {
                 return Ok(0);
@@ -108,6 +109,14 @@ impl Connection {
     }
 }
 
+/// HTTP/2 begins with the preface of the client, or with the settings of the server.
+fn is_http2(direction: Direction, bytes: &[u8]) -> bool {
+    match direction {
+        Direction::ToServer => bytes.starts_with(b"PRI *"),
+        Direction::ToClient => matches!(bytes, [0, 0, _, 4, 0, 0, ..]),
+    }
+}
+
 /// Returns `None` if the bytes are too few.
 fn recognise(direction: Direction, bytes: &[u8]) -> Result<Option<Protocol>> {
     use Direction::{ToClient, ToServer};
@@ -120,8 +129,7 @@ fn recognise(direction: Direction, bytes: &[u8]) -> Result<Option<Protocol>> {
         (ToServer, [0, 0, _, _, 0, 3, ..] | [0, 0, 0, _, 0x04, 0xd2, ..]) => Protocol::Postgres,
         // The request for a session has version 0. Its password has 0 or 16 bytes, and a flag can follow.
         (ToServer, [0, 0, 0, 28 | 29 | 44 | 45, 0, 0, ..]) => Protocol::ZooKeeper,
-        // HTTP/2 begins with the preface of the client, or with the settings of the server.
-        (ToServer, [b'P', b'R', b'I', b' ', b'*', ..]) | (ToClient, [0, 0, _, 4, 0, 0, ..]) => Protocol::Etcd,
+        _ if is_http2(direction, bytes) => Protocol::Http,
         (ToServer, [_, _, _, 0..=2, ..]) => match bytes.get(8..16) {
             None => return Ok(None),
             // The message answers none, and is an OP_QUERY, an OP_COMPRESSED or an OP_MSG.
@@ -152,9 +160,8 @@ fn decoder(protocol: Protocol, joined: bool) -> Box<dyn Decoder> {
         Protocol::MySql => Box::<mysql::Mysql>::default(),
         Protocol::Redis => Box::<redis::Redis>::default(),
         Protocol::MongoDb => Box::<mongodb::Mongodb>::default(),
-        Protocol::Etcd => Box::<etcd::Grpc>::default(),
         Protocol::ZooKeeper => Box::<zookeeper::Zookeeper>::default(),
         Protocol::Http => Box::<http::Http>::default(),
-        Protocol::Smtp => unreachable!("no bytes are recognised as SMTP"),
+        Protocol::Etcd | Protocol::Smtp => unreachable!("no first bytes show these protocols"),
     }
 }

@@ -47,7 +47,8 @@ pub struct Request {
     pub idempotency_key: Option<u64>,
     /// The request without its values, for example `INSERT INTO invoices`.
     pub kind: String,
-    /// What tells steps of one kind apart: a key without its values, or the columns of an update.
+    /// What tells steps of one kind apart: a key without its values, the columns of an update, or the whole
+    /// step of a request to Kubernetes.
     pub detail: String,
     /// Whether the request looks as if it changed no data. This is a hint: a `SELECT` can call a function that writes.
     pub read_only: bool,

@@ -2,7 +2,10 @@
 //!
 //! Caveat: only the form of a word shows that it is a value. A key such as `lock:alice` keeps its name.
 use crate::event::{Protocol, Request};
+use crate::http::LEASE;
 
+/// The objects of Kubernetes with which controllers elect, or report what they do.
+const NO_WORK: [&str; 3] = [LEASE, "kopfpeerings", " events"];
 const MAX_OBJECT: usize = 60;
 /// The most columns or fields in each part of a name.
 const MAX_FIELDS: usize = 3;
@@ -10,6 +13,20 @@ const MAX_FIELDS: usize = 3;
 const RANDOM_LETTERS: usize = 24;
 
 impl Request {
+    /// A `GET` can trigger work, and so can the `SELECT` of a function. The upkeep of a lease is no work.
+    pub fn can_be_work(&self) -> bool {
+        let calls_function = || {
+            let line = self.line.to_ascii_lowercase();
+            line.starts_with("select ") && line.contains('(') && !line.contains(" from ")
+        };
+        match self.protocol {
+            Protocol::Etcd => self.change.is_some(),
+            Protocol::Http if self.detail.is_empty() => true,
+            Protocol::Http => !self.read_only && !NO_WORK.iter().any(|end| self.detail.ends_with(end)),
+            _ => !self.read_only || calls_function(),
+        }
+    }
+
     /// Returns `None` for a request that only keeps up its connection or its session, and for a commit.
     pub fn step(&self) -> Option<String> {
         let second_word = || self.line.split(' ').nth(1).unwrap_or_default();
@@ -20,6 +37,7 @@ impl Request {
             }
             Protocol::Redis if self.detail.is_empty() => return None,
             Protocol::Etcd | Protocol::ZooKeeper => without_values(second_word()),
+            Protocol::Http if !self.detail.is_empty() => return Some(self.detail.clone()),
             Protocol::Http => {
                 let path = second_word().trim_start_matches(|letter| letter != '/');
                 let method = self.kind.split(' ').next()?;

@@ -6,7 +6,7 @@ use crate::writers::with_reigns;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::shape::LeaderShape;
-use splitbrain_core::steps::StepEvent;
+use splitbrain_core::steps::{StepEvent, WATCH};
 use splitbrain_core::writes::{WriteOutcome, WriteProtocol};
 use splitbrain_core::{Action, Body, Event, Header, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,10 +82,12 @@ pub struct Learned {
     pub steps: BTreeMap<(Situation, String), Seen>,
     /// The servers whose connections were not read, with the reasons.
     pub unread: BTreeSet<String>,
-    /// Describes the first of these connections that may have the requests of the lock.
+    /// Describes the first of these connections that may have the requests of the lock, or else the first with TLS.
     pub hidden: Option<String>,
     /// The protocols of the requests. [`Learned::merge`] leaves them out.
     pub protocols: Vec<WriteProtocol>,
+    /// Whether a replica has watched objects of Kubernetes. [`Learned::merge`] leaves this out too.
+    pub has_watches: bool,
 }
 
 /// The moments of a run that decide the situation of a request.
@@ -200,7 +202,12 @@ impl Learned {
         let hidden = moments
             .unread
             .of_lock(header, &moments.grants, moments.beliefs.reigns());
-        learned.hidden = hidden.first().map(|connection| connection.describe());
+        learned.hidden = hidden
+            .into_iter()
+            .chain(moments.unread.encrypted())
+            .next()
+            .map(|connection| connection.describe());
+        learned.has_watches = moments.steps.values().flatten().any(|step| step.command() == WATCH);
         let is_used =
             |protocol: &WriteProtocol| moments.steps.values().flatten().any(|step| step.protocol == *protocol);
         learned.protocols = WriteProtocol::ALL.into_iter().filter(is_used).collect();

@@ -20,6 +20,7 @@ use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
 use tokio::runtime::{Builder, Runtime};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -159,13 +160,29 @@ impl Engine {
 
     /// Runs a command in a running container, and returns its standard output.
     pub fn output_of(&self, container: &str, command: &[&str], timeout: Duration) -> Result<String> {
+        self.output_for_input(container, command, &[], timeout)
+    }
+
+    /// Like [`Engine::output_of`], for a command that reads `input`.
+    pub fn output_for_input(
+        &self,
+        container: &str,
+        command: &[&str],
+        input: &[u8],
+        timeout: Duration,
+    ) -> Result<String> {
         let command = command.iter().map(|word| word.to_string()).collect();
-        let Attachment { streams, runtime } = self.execute(container, command)?;
+        let Attachment { mut streams, runtime } = self.execute(container, command)?;
         let output = streams.output.filter_map(async |frame| match frame {
             Ok(LogOutput::StdOut { message }) => Some(message.to_vec()),
             _ => None,
         });
-        let output = in_new_thread(|| runtime.block_on(async { tokio::time::timeout(timeout, output.concat()).await }));
+        let exchange = async {
+            // A command that has ended early says why in its output.
+            let _ = streams.input.write_all(input).await;
+            output.concat().await
+        };
+        let output = in_new_thread(|| runtime.block_on(async { tokio::time::timeout(timeout, exchange).await }));
         let output = output?.with_context(|| format!("a command in {container} has not ended within {timeout:?}"))?;
         Ok(String::from_utf8_lossy(&output).into_owned())
     }

@@ -17,6 +17,7 @@ use splitbrain_host::backend::ProcessExit;
 use splitbrain_host::linux::threads::spawn_named;
 use splitbrain_host::logs::Log;
 use splitbrain_host::network::stand_in;
+use splitbrain_host::network::tap;
 use splitbrain_host::network::tap::{Finding, FindingSink};
 use splitbrain_host::proto::{self, AgentCommand, Frame, FromHost, MachineNotice, Reply, ToHost};
 use std::collections::BTreeMap;
@@ -258,9 +259,9 @@ impl AgentConnection {
     }
 
     /// Lets the agent start its tap.
-    pub fn start_tap(&self, patterns: &[String], receiver: TapReceiver) -> PendingReply {
+    pub fn start_tap(&self, settings: &tap::Settings, receiver: TapReceiver) -> PendingReply {
         self.state().tap = Some(receiver);
-        self.request(|id| match serde_json::to_vec(&(id, patterns))? {
+        self.request(|id| match serde_json::to_vec(&(id, settings))? {
             order if order.len() > proto::MAX_DATA_BYTES => Err(io::Error::other("shorten the patterns to 64 KB")),
             order => self.send_data(proto::TAP_STREAM, &order),
         })

@@ -67,6 +67,7 @@ use splitbrain_host::isolation::ProcessIsolation;
 use splitbrain_host::linux::threads::Latch;
 use splitbrain_host::logs::Logs;
 use splitbrain_host::network::stand_in;
+use splitbrain_host::network::tap;
 use splitbrain_host::network::tap::FindingSink;
 use splitbrain_host::proto::{self, Reply, SpawnRequest};
 use splitbrain_host::remote::Remote;
@@ -492,11 +493,11 @@ impl HostBackend for Fleet {
         self.pace_all(order)
     }
 
-    fn start_tap(&self, host: Name, patterns: &[String], sink: FindingSink) -> Result<(), String> {
+    fn start_tap(&self, host: Name, settings: &tap::Settings, sink: FindingSink) -> Result<(), String> {
         self.taps
             .lock()
             .expect("the mutex is not poisoned")
-            .insert(host, (patterns.to_vec(), sink));
+            .insert(host, (settings.clone(), sink));
         self.order_tap(host)
     }
 

@@ -2,19 +2,19 @@
 use super::agent_connection::TapReceiver;
 use super::{COMMAND_TIMEOUT, Fleet};
 use splitbrain_core::Name;
-use splitbrain_host::network::tap::FindingSink;
+use splitbrain_host::network::tap::{FindingSink, Settings};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-/// The patterns and the sink of each host that has a tap.
-pub(super) type Taps = Mutex<BTreeMap<Name, (Vec<String>, FindingSink)>>;
+/// The settings and the sink of each host that has a tap.
+pub(super) type Taps = Mutex<BTreeMap<Name, (Settings, FindingSink)>>;
 
 impl Fleet {
     /// Lets the current agent of a host start its tap, if the host has one.
     pub(super) fn order_tap(&self, name: Name) -> Result<(), String> {
         let host = self.host(name)?;
         let tap = self.taps.lock().expect("the mutex is not poisoned").get(&name).cloned();
-        let Some((patterns, sink)) = tap.filter(|_| !host.is_down()) else {
+        let Some((settings, sink)) = tap.filter(|_| !host.is_down()) else {
             return Ok(());
         };
         let has_own_clock = self.shared_clocks.get(&name).is_none_or(|with| with != "control");
@@ -22,7 +22,7 @@ impl Fleet {
         host.connection.await_clock()?;
         let reply = host
             .connection
-            .start_tap(&patterns, TapReceiver { sink, has_own_clock });
+            .start_tap(&settings, TapReceiver { sink, has_own_clock });
         reply.wait_for_reply(COMMAND_TIMEOUT).map(drop)
     }
 }

@@ -48,7 +48,7 @@ pub(super) enum Request {
     Pace(PaceOrder),
     StandIn(u64, stand_in::Settings),
     /// The id of the command, and the patterns of the tap.
-    Tap(u64, Vec<String>),
+    Tap(u64, crate::network::tap::Settings),
 }
 
 pub(super) struct Worker {
@@ -159,10 +159,10 @@ impl Worker {
         while let Ok(request) = requests.try_recv() {
             let (id, command) = match request {
                 Request::Command(id, command) => (id, *command),
-                Request::Tap(id, patterns) => {
+                Request::Tap(id, settings) => {
                     let out = self.out.clone();
                     let send = move |finding| out.data(TAP_STREAM, serde_json::json!(finding).to_string().as_bytes());
-                    let started = self.executor.start_tap(self.host, &patterns, Arc::new(send));
+                    let started = self.executor.start_tap(self.host, &settings, Arc::new(send));
                     let result = started.map(|()| Reply::default());
                     self.out.send(&FromHost::Done { id, result });
                     continue;

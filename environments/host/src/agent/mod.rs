@@ -43,7 +43,7 @@ mod watchdog_message;
 
 use crate::clock::pace;
 use crate::network::stand_in::relay;
-use crate::network::tap::backlog;
+use crate::network::tap::{self, backlog};
 use crate::stderr_note;
 use splitbrain_core::compose::words;
 use splitbrain_core::machines::ALL_UNITS;
@@ -73,6 +73,9 @@ pub fn main(args: &[String]) -> i32 {
             .inspect_err(|error| println!("{error}"))
             .map_or(1, |()| 0),
         [relay::WORD] => relay::serve()
+            .inspect_err(|error| println!("{error}"))
+            .map_or(1, |()| 0),
+        [tap::relay::WORD] => tap::relay::serve()
             .inspect_err(|error| println!("{error}"))
             .map_or(1, |()| 0),
         ["heal"] => heal::heal_command(),

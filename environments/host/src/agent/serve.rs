@@ -226,7 +226,7 @@ impl Agent {
                     Err(why) => abandon(&format!("invalid order from the control process: {why}")),
                 },
                 Frame::Data(crate::proto::TAP_STREAM, bytes) => match serde_json::from_slice(&bytes) {
-                    Ok((id, patterns)) => self.pass_on(Request::Tap(id, patterns)),
+                    Ok((id, settings)) => self.pass_on(Request::Tap(id, settings)),
                     Err(why) => abandon(&format!("invalid order from the control process: {why}")),
                 },
                 Frame::Data(crate::proto::STAND_IN_STREAM, bytes) => match serde_json::from_slice(&bytes) {

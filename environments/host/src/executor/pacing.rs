@@ -48,7 +48,9 @@ impl Executor {
     fn look_at_network(&mut self, host: Name, report: &mut PaceReport) -> io::Result<()> {
         self.impaired(host);
         let impaired = self.impaired.get_mut(&host).expect("the host was added");
-        impaired.flush_tap();
+        if impaired.flush_tap() {
+            report.busy = Some(format!("the relay on {host}"));
+        }
         let flight = impaired.flight()?;
         if flight.is_settled && !report.active.contains(&host) {
             return Ok(());

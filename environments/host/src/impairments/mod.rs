@@ -10,7 +10,8 @@ use crate::linux::threads::in_new_thread;
 use crate::network::flight::Flight;
 use crate::network::flows::{Candidates, FlowFaults};
 use crate::network::stand_in;
-use crate::network::tap::{FindingSink, Reporter, Tap};
+use crate::network::tap::{self, FindingSink, Reporter, Tap};
+use crate::network::tls::Keys;
 use crate::points::{self, Points};
 use crate::processes::{ProcessTable, SpawnSpec};
 use command::Shell;
@@ -50,6 +51,7 @@ pub(crate) struct ImpairedHost {
     flows: Option<FlowFaults>,
     flight: Option<Flight>,
     tap: Option<Tap>,
+    keys: Keys,
     /// Working directory and variables of the host's first process.
     shell: Option<Shell>,
     active: BTreeMap<u32, Active>,
@@ -81,6 +83,7 @@ impl ImpairedHost {
             flows: None,
             flight: None,
             tap: None,
+            keys: Keys::default(),
             shell: None,
             active: BTreeMap::new(),
         }
@@ -100,22 +103,23 @@ impl ImpairedHost {
         }
     }
 
-    pub fn start_tap(&mut self, table: &ProcessTable, patterns: &[String], sink: FindingSink) -> io::Result<()> {
+    pub fn start_tap(&mut self, table: &ProcessTable, settings: &tap::Settings, sink: FindingSink) -> io::Result<()> {
+        self.keys = Keys::new(&settings.relay.keys);
         let netns = &self.netns;
         let has_backlog = matches!(table.isolation, ProcessIsolation::Sidecar);
         self.tap = Some(in_new_thread(|| {
             if let Some(netns) = netns {
                 setns(netns, CloneFlags::CLONE_NEWNET)?;
             }
-            Tap::start(patterns, has_backlog, sink)
+            Tap::start(settings, has_backlog, sink)
         })??);
         let tap = self.tap.as_ref().filter(|_| has_backlog);
         tap.map_or(Ok(()), |tap| stand_in::relay::follow(tap.reporter()))
     }
 
-    /// Reports what the tap has seen so far.
-    pub fn flush_tap(&self) {
-        self.tap.iter().for_each(Tap::flush);
+    /// Reports what the tap has seen so far. Returns `true` if its relay has worked.
+    pub fn flush_tap(&self) -> bool {
+        self.tap.as_ref().is_some_and(Tap::flush)
     }
 
     /// Returns the watch of the host's connections.
@@ -149,6 +153,7 @@ impl ImpairedHost {
         let netns = &self.netns;
         let flows = &mut self.flows;
         let further = self.further_addresses.clone();
+        let keys = self.keys.clone();
         let inside = || {
             if let Some(netns) = netns {
                 setns(netns, CloneFlags::CLONE_NEWNET)?;
@@ -158,6 +163,7 @@ impl ImpairedHost {
                 None => flows.insert(FlowFaults::open()?),
             };
             flows.set_further_addresses(further);
+            flows.keys = keys;
             work(flows)
         };
         in_new_thread(inside)

@@ -14,6 +14,7 @@ use crate::network::queue::{NetfilterQueue, PacketVerdict, QueueMessage};
 use crate::network::requests::{OWN_MARK, Proxy};
 use crate::network::sockets::{self, TcpSocket};
 use crate::network::tap::TapHandle;
+use crate::network::tls::Keys;
 use rand::seq::IndexedRandom;
 use splitbrain_core::impairment::{ConnectionFault, ConnectionMode, DnsFailure, FailingRequests, WhichConnection};
 use splitbrain_core::seed::Rng;
@@ -35,6 +36,8 @@ const NAMED_CONNECTIONS: usize = 4;
 
 /// Faults on the connections and the DNS queries of one host. Dropping this value removes all faults.
 pub struct FlowFaults {
+    /// The keys with which the proxy opens TLS.
+    pub keys: Keys,
     table: Table,
     active: BTreeMap<u32, Active>,
     further_addresses: BTreeMap<IpAddr, Name>,
@@ -78,6 +81,7 @@ impl FlowFaults {
     /// Creates the table of rules, and begins to record the ages of connections.
     pub fn open() -> io::Result<FlowFaults> {
         Ok(FlowFaults {
+            keys: Keys::default(),
             table: Table::create().map_err(|e| explain(&e, "Linux 5.13 or later with the module nf_tables"))?,
             active: BTreeMap::new(),
             further_addresses: BTreeMap::new(),
@@ -195,7 +199,7 @@ impl FlowFaults {
             &mut candidates,
         )?;
         open.retain(|socket| !socket.is_accepted && socket.remote.is_ipv4());
-        let proxy = Proxy::start(wanted.clone())?;
+        let proxy = Proxy::start(wanted.clone(), self.keys.clone())?;
         let mut peers = self.owners(&candidates);
         peers.retain(|ip, name| ip.is_ipv4() && peer.is_none_or(|peer| peer == *name));
         let rules: Vec<_> = peers
@@ -249,11 +253,15 @@ impl FlowFaults {
                 rules.extend(both.map(|rule| rule.enqueue(gate.queue_number)));
             }
         }
+        let arm = gate.arming();
         let active = Active {
             gate: Some(gate),
             ..Active::default()
         };
         self.inject(fault, &rules, active, bypass)?;
+        if !bypass {
+            arm();
+        }
         Ok(format!(
             "the rules were read back, and a queue waits for the next {what}"
         ))

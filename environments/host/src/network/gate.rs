@@ -15,6 +15,8 @@
 //!   for the healing, or the connection is reset.
 //! - Before a crash, the request is dropped and its socket is closed, or the kernel would send it again after the death
 //!   of its process. No new connection opens until the healing, so the program cannot repeat the request.
+//! - In HTTP/2, the relay of the tap holds the stream of a step, and the gate lets the connection go on. The relay also
+//!   holds the watches of a host.
 //!
 //! The rules and the queue end with this process. TCP then repeats what was held.
 use crate::linux::threads::spawn_named;
@@ -23,8 +25,9 @@ use crate::network::sockets::{self, TcpSocket};
 use crate::network::tap::{Segment, TapHandle};
 use nix::poll::{PollFd, PollFlags, poll};
 use splitbrain_core::Proof;
-use splitbrain_core::steps::{Disturbance, RequestInterception, RequestSelector};
+use splitbrain_core::steps::{Disturbance, RequestInterception, RequestSelector, WATCH};
 use splitbrain_core::writes::WriteFault;
+use splitbrain_wire::Hold;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
@@ -56,6 +59,9 @@ enum Stage {
     HoldsAnswer(Ends),
     HasLostAnswer(Ends),
     AwaitsCrash(Ends),
+    /// The relay holds the answer on one stream of this server. The outcome is not known yet.
+    AwaitsStream(SocketAddr),
+    HoldsStream(SocketAddr),
     Open,
 }
 
@@ -108,6 +114,12 @@ impl Gate {
         Ok(Gate { queue_number, keeper })
     }
 
+    /// Returns the function that lets the relay hold a stream. The rules must exist by then, or the gate would not know.
+    pub fn arming(&self) -> impl FnOnce() + use<> {
+        let keeper = self.keeper.clone();
+        move || drop(keeper.lock().map(|mut keeper| keeper.arm()))
+    }
+
     fn keeper(&self) -> io::Result<MutexGuard<'_, Keeper>> {
         let keeper = self
             .keeper
@@ -130,6 +142,7 @@ impl Gate {
             }
             Stage::HoldsRequest((_, server)) => format!("a queue holds a {what} to {server}"),
             Stage::HoldsAnswer((_, server)) => format!("a queue holds an answer of {server}"),
+            Stage::HoldsStream(server) => format!("the relay holds a stream of {server}"),
             Stage::HasLostAnswer((_, server)) => format!("an answer of {server} was dropped, and its socket is closed"),
             Stage::AwaitsCrash((_, server)) => format!("a request to {server} was dropped, and its socket is closed"),
             _ if is_of_step => Proof::NO_STEP.to_string(),
@@ -141,6 +154,7 @@ impl Gate {
     pub fn open(&self) -> io::Result<()> {
         let mut keeper = self.keeper()?;
         keeper.tap.set_losing(None);
+        keeper.tap.set_hold(None);
         match keeper.stage {
             Stage::HoldsRequest(ends) => keeper.deliver(ends)?,
             // The write has the mark of this fault, so its answer must not arrive.
@@ -155,6 +169,35 @@ impl Gate {
 }
 
 impl Keeper {
+    fn hold(&self) -> Option<Hold> {
+        let RequestSelector::Step(name) = &self.interception.selector else {
+            return None;
+        };
+        match self.interception.disturbance {
+            Disturbance::LateAnswer if name.eq_ignore_ascii_case(WATCH) => Some(Hold::Watches),
+            Disturbance::LateAnswer => Some(Hold::Answer(name.clone())),
+            Disturbance::LateRequest => Some(Hold::Request(name.clone())),
+            Disturbance::Crash | Disturbance::NoAnswer => None,
+        }
+    }
+
+    fn arm(&mut self) {
+        if self.stage == Stage::Armed {
+            self.tap.set_hold(self.hold());
+            self.catch_watches();
+        }
+    }
+
+    fn catch_watches(&mut self) {
+        if self.stage == Stage::Armed
+            && self.hold() == Some(Hold::Watches)
+            && let Some((_, server)) = self.tap.holder()
+        {
+            self.stage = Stage::HoldsStream(server);
+            self.tap.announce_watches(self.fault, server);
+        }
+    }
+
     fn work(&mut self) -> io::Result<()> {
         for _ in 0..MAX_PACKETS {
             let (id, packet) = match self.queue.next()? {
@@ -164,23 +207,34 @@ impl Keeper {
             };
             self.route(id, &packet)?;
         }
-        if let Stage::AwaitsAnswer(ends) = self.stage {
-            let caught = self.tap.caught(self.fault);
-            if caught.is_accepted {
-                match self.interception.disturbance {
-                    Disturbance::LateAnswer => self.stage = Stage::HoldsAnswer(ends),
-                    _ => self.lose_answer(ends)?,
-                }
-                self.tap.announce(self.fault);
-            } else if caught.open == 0 {
-                self.enter(Stage::Armed, &PacketVerdict::Accept)?;
+        self.catch_watches();
+        if !matches!(self.stage, Stage::AwaitsAnswer(_) | Stage::AwaitsStream(_)) {
+            return Ok(());
+        }
+        let caught = self.tap.caught(self.fault);
+        if caught.is_accepted {
+            match (self.stage, self.interception.disturbance) {
+                (Stage::AwaitsStream(server), _) => self.stage = Stage::HoldsStream(server),
+                (Stage::AwaitsAnswer(ends), Disturbance::LateAnswer) => self.stage = Stage::HoldsAnswer(ends),
+                (Stage::AwaitsAnswer(ends), _) => self.lose_answer(ends)?,
+                _ => {}
             }
+            self.tap.announce(self.fault);
+        } else if caught.open == 0 {
+            self.enter(Stage::Armed, &PacketVerdict::Accept)?;
+            self.arm();
         }
         Ok(())
     }
 
     fn spring(&mut self, ends: Ends) -> io::Result<()> {
+        let is_of_stream = self.tap.holder() == Some((ends.0.port(), ends.1));
+        if !is_of_stream {
+            self.tap.set_hold(None);
+        }
         self.stage = match self.interception.disturbance {
+            Disturbance::LateRequest if is_of_stream => Stage::HoldsStream(ends.1),
+            Disturbance::LateAnswer if is_of_stream => Stage::AwaitsStream(ends.1),
             Disturbance::LateRequest => Stage::HoldsRequest(ends),
             Disturbance::LateAnswer | Disturbance::NoAnswer => Stage::AwaitsAnswer(ends),
             Disturbance::Crash => close(ends).map(|()| Stage::AwaitsCrash(ends))?,

@@ -41,6 +41,7 @@ mod shaper;
 mod sockets;
 pub mod stand_in;
 pub mod tap;
+pub mod tls;
 
 pub use prober::{PROBE_UDP_PORT, ProbeArrival, ProbeBurst, monotonic_raw_now};
 

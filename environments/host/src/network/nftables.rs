@@ -14,6 +14,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 const TABLE: &[u8] = b"splitbrain\0";
 const DIVERSIONS: &[u8] = b"splitbrain-stand-in\0";
+const RELAY: &[u8] = b"splitbrain-relay\0";
 const OPENED_SET: &[u8] = b"opened\0";
 /// Time for which the table remembers a connection, in milliseconds. Older connections count as equally old.
 const MEMORY: u64 = 3600 * 1000;
@@ -164,6 +165,17 @@ impl Rule {
         self.meta(libc::NFT_META_IIF).compare(false, &1_u32.to_ne_bytes())
     }
 
+    /// Matches the IPv4 packets between this host and another one, unless they have `own_mark`. A refusal that a rule
+    /// sends in the name of the other host counts as incoming.
+    pub fn between_hosts(self, own_mark: u32) -> Rule {
+        let rule = self.meta(libc::NFT_META_NFPROTO).compare(true, &[libc::AF_INET as u8]);
+        let rule = rule.meta(libc::NFT_META_MARK).compare(false, &own_mark.to_ne_bytes());
+        match rule.direction {
+            Direction::In => rule.load(NETWORK_HEADER, 12, 1).compare(false, &[127]),
+            _ => rule.meta(libc::NFT_META_OIF).compare(false, &1_u32.to_ne_bytes()),
+        }
+    }
+
     pub fn discard(self) -> Rule {
         let verdict = nested(&[(2 | NESTED, &nested(&[(1, &libc::NF_DROP.to_be_bytes())]))]);
         self.then("counter", &[])
@@ -267,21 +279,34 @@ fn number(bytes: &[u8]) -> Option<u64> {
     bytes.first_chunk().copied().map(u64::from_be_bytes)
 }
 
-/// A second table, with rules of [`Direction::Opening`] that are no fault. Dropping this value removes them.
+/// A further table, with rules that are no fault. Dropping this value removes them.
 pub struct Diversions {
     _owner: Table,
 }
 
 impl Diversions {
-    /// The rules precede those with which Docker diverts DNS queries.
+    /// Takes rules of [`Direction::Opening`]. They precede those with which Docker diverts DNS queries.
     pub fn create(rules: &[Rule]) -> io::Result<Diversions> {
         let hook = libc::NF_INET_LOCAL_OUT;
         let priority = libc::NF_IP_PRI_NAT_DST - 1;
-        let mut requests = vec![
-            creation(NEW_TABLE, &[(1, DIVERSIONS), (2, &be(OWNER))]),
-            chain_creation(DIVERSIONS, Direction::Opening, hook, priority, b"nat\0"),
+        let chain = chain_creation(DIVERSIONS, Direction::Opening, hook, priority, b"nat\0");
+        Diversions::with(DIVERSIONS, &[chain], rules)
+    }
+
+    /// Takes rules for incoming and outgoing packets. They precede those of all faults.
+    pub fn before_faults(rules: &[Rule]) -> io::Result<Diversions> {
+        let hooks = [
+            (Direction::In, libc::NF_INET_LOCAL_IN),
+            (Direction::Out, libc::NF_INET_LOCAL_OUT),
         ];
-        requests.extend(rules.iter().map(|rule| rule_creation(DIVERSIONS, rule, &[])));
+        let chains = hooks.map(|(direction, hook)| chain_creation(RELAY, direction, hook, PRIORITY - 50, b"filter\0"));
+        Diversions::with(RELAY, &chains, rules)
+    }
+
+    fn with(table: &[u8], chains: &[Vec<u8>], rules: &[Rule]) -> io::Result<Diversions> {
+        let mut requests = vec![creation(NEW_TABLE, &[(1, table), (2, &be(OWNER))])];
+        requests.extend_from_slice(chains);
+        requests.extend(rules.iter().map(|rule| rule_creation(table, rule, &[])));
         let owner = Table {
             socket: Requester::open(NETLINK_NETFILTER)?,
         };

@@ -60,7 +60,7 @@ pub(crate) enum SandboxCommand {
     /// Start the stand-in of a host.
     StandIn(Name, stand_in::Settings),
     /// Start the tap of a host with these patterns. It writes its findings as JSON to the attached pipe.
-    Tap(Name, Vec<String>),
+    Tap(Name, splitbrain_host::network::tap::Settings),
     /// Check that this action is still in effect.
     Verify(splitbrain_core::Action),
     #[serde(rename = "Traffic")]

@@ -19,6 +19,7 @@ use splitbrain_core::{Link, Name, Proof, TrafficShape};
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport, Window};
 use splitbrain_host::executor::Executor;
 use splitbrain_host::executor::HostCommand;
+use splitbrain_host::network::tap;
 use splitbrain_host::processes::{ProcessLookup, SpawnSpec};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -161,7 +162,7 @@ impl Init {
                 Err(why) => Err(why),
             },
             SandboxCommand::Pace(order) => return self.pace(order).map_or_else(Report::Failed, Report::Paced),
-            SandboxCommand::Tap(host, patterns) => self.start_tap(host, &patterns, fds),
+            SandboxCommand::Tap(host, settings) => self.start_tap(host, &settings, fds),
             SandboxCommand::StandIn(host, settings) => {
                 self.executor.start_stand_in(host, settings).map(|()| Vec::new())
             }
@@ -257,11 +258,11 @@ impl Init {
         Ok(report)
     }
 
-    fn start_tap(&mut self, host: Name, patterns: &[String], mut fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
+    fn start_tap(&mut self, host: Name, settings: &tap::Settings, mut fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
         let pipe = File::from(fds.pop().ok_or("the pipe for the findings is missing")?);
         // The pipe closes only at the end of the run.
         let send = move |finding| drop((&pipe).write_all(serde_json::json!(finding).to_string().as_bytes()));
-        self.executor.start_tap(host, patterns, Arc::new(send))?;
+        self.executor.start_tap(host, settings, Arc::new(send))?;
         Ok(Vec::new())
     }
 

@@ -19,6 +19,7 @@ use splitbrain_host::isolation::{Mount, ProcessIsolation, is_real_root_user};
 use splitbrain_host::linux::threads::spawn_named;
 use splitbrain_host::logs::{self, LogConfig, Logs};
 use splitbrain_host::network::stand_in;
+use splitbrain_host::network::tap;
 use splitbrain_host::network::tap::FindingSink;
 use splitbrain_host::processes::SpawnSpec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -338,12 +339,12 @@ impl HostBackend for LocalCluster {
         true
     }
 
-    fn start_tap(&self, host: Name, patterns: &[String], sink: FindingSink) -> Result<(), String> {
+    fn start_tap(&self, host: Name, settings: &tap::Settings, sink: FindingSink) -> Result<(), String> {
         let (ours, theirs) = io::pipe().map_err(|e| format!("failed to create a pipe: {e}"))?;
         let findings = serde_json::Deserializer::from_reader(io::BufReader::new(ours));
         let pass_on = move || findings.into_iter().map_while(Result::ok).for_each(&*sink);
         spawn_named(&format!("tap {host}"), pass_on).map_err(|e| e.to_string())?;
-        let command = SandboxCommand::Tap(host, patterns.to_vec());
+        let command = SandboxCommand::Tap(host, settings.clone());
         self.sandbox.run_command(&command, &[theirs.as_raw_fd()]).map(drop)
     }
 

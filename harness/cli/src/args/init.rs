@@ -27,6 +27,9 @@ pub struct InitArgs {
     /// servers, the replicas have the names s1, s2 and so on, and elect a leader among themselves
     #[arg(long, value_name = "NAME[@VERSION][:COUNT]")]
     pub servers: Option<String>,
+    /// With --servers: they also accept TLS, and the program trusts their authority; see `splitbrain man tls`
+    #[arg(long, requires = "servers")]
+    pub tls: bool,
     /// Number of replicas of a command, for example 2 for a primary with one backup [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..))]
     pub replicas: Option<u32>,

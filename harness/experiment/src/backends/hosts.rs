@@ -1,6 +1,6 @@
 //! Starts runs on real hosts, and cleans up after killed runs.
 use super::start::{PCAP_START_TIME_FILE, RunStartInput, SANDBOX_COMMAND, StartedProject, StartedRun};
-use super::{HealOptions, HealReport, outside};
+use super::{HealOptions, HealReport, outside, tls};
 use crate::error::Error;
 use crate::harness::Harness;
 use crate::plans::{fault_inputs, run_mounts};
@@ -11,12 +11,14 @@ use splitbrain_core::speed::{Pacing, Speed};
 use splitbrain_core::system::Requirements;
 use splitbrain_core::{Environment, FaultKind, Header, HostRole, Name, Nanos, Plan};
 use splitbrain_fleet::IsSignal;
-use splitbrain_fleet::docker::compose::RunningProject;
+use splitbrain_fleet::docker::compose::{RunningProject, Tapped};
 use splitbrain_fleet::kubernetes::ApiServerLost;
 use splitbrain_fleet::{Fleet, docker, heal_host, kubernetes, ssh};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::isolation::{Mount, mounts_for_program, mounts_for_shell_command};
 use splitbrain_host::logs::LogConfig;
+use splitbrain_host::network::tap::relay;
+use splitbrain_host::network::tls::Credentials;
 use splitbrain_host::remote::Remote;
 use splitbrain_live::local::{LocalCluster, LocalConfig};
 use splitbrain_live::{LiveWorld, StartOptions, Taps, preflight};
@@ -91,7 +93,22 @@ impl RunStartInput<'_> {
         }
     }
 
+    /// A relay changes the packets of its host, so an attached one gets it only with the key `keys`.
+    fn holds_streams(&self) -> bool {
+        let mut faults = self.plan.script.iter().filter_map(|entry| entry.step_fault());
+        !self.plan.placement().is_attached() && faults.any(|fault| fault.disturbance.is_hold())
+    }
+
     fn deploy(&self, hosts: Arc<dyn HostBackend>, requirements: &Requirements) -> Result<StartedRun, Error> {
+        self.deploy_with(hosts, requirements, tls::credentials_of_plan(self))
+    }
+
+    fn deploy_with(
+        &self,
+        hosts: Arc<dyn HostBackend>,
+        requirements: &Requirements,
+        mut credentials: Credentials,
+    ) -> Result<StartedRun, Error> {
         tracing::debug!(waits_for = "the uploads and the preflight", "the hosts are up");
         outside::warn_of_open_network(self.plan);
         self.uploads.send(&self.header.hosts, hosts.as_ref())?;
@@ -146,8 +163,23 @@ impl RunStartInput<'_> {
             servers: servers.map(|host| host.name).collect(),
         };
         let mut processes = processes(self.plan);
+        let layout = hosts.cluster_layout();
+        // The copy of a compose project has started its own stand-in.
+        let stand_in = match self.plan.placement() {
+            Placement::ComposeProject => None,
+            _ => outside::settings(self.plan)?,
+        };
+        tls::lend_identities(&credentials, &layout.program, &mut processes);
+        let authority = stand_in.as_ref().map(|settings| &settings.authority);
+        tls::certify(self, hosts.as_ref(), authority, &mut processes, &mut credentials)?;
         let mut taps = Taps {
-            stand_in: outside::prepare(self.plan, &self.header.hosts, hosts.as_ref(), &mut processes)?,
+            stand_in: stand_in.map(|settings| (settings, self.hosts_of_programs().collect())),
+            relay: relay::Settings {
+                keys: credentials.keys,
+                peers: layout.host_locations.values().map(|place| place.ip).collect(),
+                holds_streams: self.holds_streams(),
+            },
+            tls: self.plan.deploy.tls.clone(),
             hosts: self.tapped_hosts(),
             patterns: self.plan.deploy.write_patterns().to_vec(),
             begins: self.plan.deploy.begin_pattern().map(String::from),
@@ -353,11 +385,7 @@ pub fn start_compose(launch: &RunStartInput) -> Result<StartedRun, Error> {
     let config = remote_config(launch, &requirements)?;
     let Plan { compose, docker, .. } = launch.plan;
     match compose.attach {
-        None if !launch.plan.deploy.outside_names().is_empty() => (start_project(launch)?.start_run)(launch),
-        None => launch.deploy(
-            Arc::new(docker::compose::start(config, compose, docker)?),
-            &requirements,
-        ),
+        None => (start_project(launch)?.start_run)(launch),
         Some(_) => {
             let hosts = docker::attach::start(config, compose, docker, signal_filter(launch.plan)?)?;
             launch.deploy(Arc::new(hosts), &requirements)
@@ -370,7 +398,11 @@ pub fn start_project(launch: &RunStartInput) -> Result<StartedProject, Error> {
     let config = remote_config(launch, &launch.requirements())?;
     let settings = &launch.plan.compose;
     let sidecars = &launch.plan.docker;
-    let tapped = launch.tapped_hosts();
+    let tapped = Tapped {
+        hosts: launch.tapped_hosts(),
+        credentials: tls::credentials_of_plan(launch),
+        holds_streams: launch.holds_streams(),
+    };
     let stand_in = outside::settings(launch.plan)?;
     let project = match launch.pacing() {
         Some(_) => RunningProject::start_paced(&config, settings, sidecars, &tapped, stand_in.as_ref())?,
@@ -380,8 +412,9 @@ pub fn start_project(launch: &RunStartInput) -> Result<StartedProject, Error> {
         jobs: project.jobs().to_vec(),
         start_run: Box::new(|launch| {
             let requirements = launch.requirements();
+            let credentials = project.credentials.clone();
             let hosts = project.into_hosts(remote_config(launch, &requirements)?)?;
-            launch.deploy(Arc::new(hosts), &requirements)
+            launch.deploy_with(Arc::new(hosts), &requirements, credentials)
         }),
     })
 }

@@ -41,6 +41,17 @@ pub struct RunStartInput<'a> {
     pub bypass: Option<FaultBypass>,
 }
 
+impl RunStartInput<'_> {
+    /// Returns the hosts that run a program of the user.
+    #[cfg_attr(not(feature = "hosts"), expect(dead_code))]
+    pub(super) fn hosts_of_programs(&self) -> impl Iterator<Item = splitbrain_core::Name> {
+        use splitbrain_core::HostRole::{Candidate, Server};
+        let is_own = |role| role == Candidate || (role == Server && self.plan.deploy.server.is_some());
+        let hosts = self.header.hosts.iter();
+        hosts.filter(move |host| is_own(host.role)).map(|host| host.name)
+    }
+}
+
 /// A run whose processes were started.
 pub struct StartedRun {
     /// Hosts and processes of the run.

@@ -1,7 +1,7 @@
 //! Uploads the files of the user's program to the hosts.
 //!
 //! All files are read once, before the run starts. The run's folder contains copies of the files, so the run can be
-//! repeated even if the original files have changed.
+//! repeated even if the original files have changed. A file with a private key is the exception.
 use crate::error::Error;
 use crate::plans::manifests;
 use crate::plans::text_file::expand_home;
@@ -17,6 +17,9 @@ use std::path::Path;
 /// Folder for the copied files, in the folder of the run.
 const FOLDER: &str = "files";
 
+/// Ends of the names of binary files with private keys.
+const KEY_STORES: [&str; 6] = [".key", ".p12", ".pfx", ".pk8", ".jks", ".keystore"];
+
 /// Files to upload for a run. Each file is paired with a host role, and all hosts with that role receive the file.
 #[derive(Debug, Default)]
 pub struct Uploads(Vec<(HostRole, HostFile)>);
@@ -24,7 +27,7 @@ pub struct Uploads(Vec<(HostRole, HostFile)>);
 /// Prepends `folder` to all relative file paths in `deploy`. In a plan file, these paths are relative to the folder of
 /// the plan file.
 pub fn resolve_paths(deploy: &mut Deploy, folder: &Path) {
-    for path in &mut deploy.manifests {
+    for path in deploy.manifests.iter_mut().chain(&mut deploy.tls.keys) {
         *path = folder.join(expand_home(path.as_str())).display().to_string();
     }
     for part in deploy.programs_mut() {
@@ -64,9 +67,15 @@ impl Uploads {
                         file = file.name
                     )));
                 }
-                *path = format!("{FOLDER}/{kind}/{}", file.name);
+                *path = match has_private_key(&file) {
+                    true => absolute(path)?,
+                    false => format!("{FOLDER}/{kind}/{}", file.name),
+                };
                 uploads.0.push((role, file));
             }
+        }
+        for path in &mut deploy.tls.keys {
+            *path = absolute(path)?;
         }
         if !deploy.manifests.is_empty() {
             let file = HostFile {
@@ -84,7 +93,7 @@ impl Uploads {
 
     /// Copies all files to the folder of the run.
     pub fn copy_to_run_dir(&self, dir: &RunDir) -> Result<(), String> {
-        for (role, file) in &self.0 {
+        for (role, file) in self.0.iter().filter(|(_, file)| !has_private_key(file)) {
             let folder = dir.file_path(FOLDER).join(role.name());
             let mode = if file.executable { 0o755 } else { 0o644 };
             let path = folder.join(&file.name);
@@ -116,6 +125,17 @@ impl Uploads {
         }
         Ok(())
     }
+}
+
+fn absolute(path: &str) -> Result<String, Error> {
+    let found = Path::new(path).metadata().and_then(|_| std::path::absolute(path));
+    let found = found.map_err(|error| Error::usage_error(format!("failed to read {path}: {error}")))?;
+    Ok(found.display().to_string())
+}
+
+fn has_private_key(file: &HostFile) -> bool {
+    let is_store = KEY_STORES.iter().any(|end| file.name.ends_with(end));
+    is_store || (file.name != MANIFESTS_FILE && file.has_pem_key())
 }
 
 /// Returns an error if the candidate's command needs a local file that is not uploaded.

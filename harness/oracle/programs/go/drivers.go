@@ -25,6 +25,7 @@ var background = context.Background()
 type server struct {
 	Kind, URL string
 	Prepares  bool
+	TLS       bool
 	Session   []string
 }
 
@@ -43,13 +44,18 @@ func connect(to server) (connection, error) {
 		return connectSQL("pgx", to.URL, to.Session)
 	case "mariadb":
 		address := "root@tcp(mariadb)/app?timeout=2s&interpolateParams=" + strconv.FormatBool(!to.Prepares)
-		return connectSQL("mysql", address, to.Session)
+		return connectSQL("mysql", address+"&tls="+strconv.FormatBool(to.TLS), to.Session)
 	case "mongodb":
 		client, err := mongo.Connect(options.Client().ApplyURI(to.URL))
 		return mongoConnection{client}, err
 	case "redis":
+		address, err := redis.ParseURL(to.URL)
+		if err != nil {
+			return nil, err
+		}
 		return redisConnection{redis.NewClient(&redis.Options{
-			Addr: "redis:6379", MaxRetries: -1, DialerRetries: 1, DialTimeout: lockTimeout, ReadTimeout: lockTimeout,
+			Addr: address.Addr, TLSConfig: address.TLSConfig,
+			MaxRetries: -1, DialerRetries: 1, DialTimeout: lockTimeout, ReadTimeout: lockTimeout,
 		})}, nil
 	}
 	return etcdConnection{to.URL, &http.Client{Timeout: lockTimeout}}, nil

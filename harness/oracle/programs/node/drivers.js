@@ -28,7 +28,8 @@ async function postgres(server) {
 
 async function mariadb(server) {
   const { default: mysql } = await import("mysql2/promise");
-  const client = await mysql.createConnection({ uri: server.url, connectTimeout: 2000 });
+  const ssl = server.tls && { verifyIdentity: true };
+  const client = await mysql.createConnection({ uri: server.url, connectTimeout: 2000, ssl });
   client.on("error", ignore);
   return {
     async send([text, ...values]) {
@@ -75,7 +76,7 @@ async function redis(server) {
 }
 
 async function etcd(server) {
-  const { request } = await import("node:http");
+  const { request } = await import(server.tls ? "node:https" : "node:http");
   const { json } = await import("node:stream/consumers");
   return {
     async send({ path, body }) {

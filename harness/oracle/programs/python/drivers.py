@@ -22,8 +22,9 @@ class Sql:
             self.session = psycopg.connect(server["url"], autocommit=True, cursor_factory=cursor, prepare_threshold=0)
         else:
             pymysql = import_module("pymysql")
+            tls = {"ssl": import_module("ssl").create_default_context()} if server["tls"] else {"ssl_disabled": True}
             self.session = pymysql.connect(
-                host="mariadb", user="root", database="app", autocommit=True, connect_timeout=2, ssl_disabled=True
+                host="mariadb", user="root", database="app", autocommit=True, connect_timeout=2, **tls
             )
         self.cursor = self.session.cursor()
         for statement in server["session"]:
@@ -66,8 +67,8 @@ class Mongo:
 
 class Redis:
     def __init__(self, server: dict[str, Any]) -> None:
-        self.client = import_module("redis").Redis(
-            "redis", socket_timeout=LOCK_TIMEOUT, socket_connect_timeout=LOCK_TIMEOUT, retry=None
+        self.client = import_module("redis").Redis.from_url(
+            server["url"], socket_timeout=LOCK_TIMEOUT, socket_connect_timeout=LOCK_TIMEOUT, retry=None
         )
 
     def send(self, request: Any) -> int:
@@ -79,7 +80,9 @@ class Redis:
 
 class Etcd:
     def __init__(self, server: dict[str, Any]) -> None:
-        self.client = import_module("http.client").HTTPConnection("etcd", 2379, timeout=LOCK_TIMEOUT)
+        http = import_module("http.client")
+        connection = http.HTTPSConnection if server["tls"] else http.HTTPConnection
+        self.client = connection(server["url"].partition("://")[2], timeout=LOCK_TIMEOUT)
 
     def send(self, request: Any) -> int:
         self.client.request("POST", request["path"], json.dumps(request["body"]).encode())

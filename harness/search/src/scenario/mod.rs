@@ -71,6 +71,7 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "deployment-spans-tick",
     "summer-time-ends",
     "summer-time-begins",
+    "watch-lags",
     "write-arrives-late",
     "answer-is-lost",
     "steps",
@@ -158,6 +159,8 @@ enum Shape {
     Starts,
     /// The plan states the time between two turns.
     Periods,
+    /// The replicas use built-in API servers of Kubernetes.
+    Controllers,
 }
 
 impl Scenario {

@@ -127,6 +127,7 @@ impl Stage {
             (Shape::Periods, deploy.period.is_some()),
             (Shape::Schedules, shape.has_schedule()),
             (Shape::Keys, shape.has_leaders() && !shape.is_single()),
+            (Shape::Controllers, deploy.first_server("kubernetes").is_some()),
             (Shape::Clients, deploy.has_clients()),
             (Shape::Writes, !deploy.write_patterns().is_empty()),
         ];
@@ -196,6 +197,7 @@ impl Stage {
                 Shape::Schedules,
                 Shape::Starts,
                 Shape::Periods,
+                Shape::Controllers,
             ],
             job_line: Some("job".into()),
             started_line: None,
@@ -320,6 +322,7 @@ impl Scenario {
                 Shape::Schedules => "the key schedule in [deploy]",
                 Shape::Starts => "shape = \"once\" in [deploy]",
                 Shape::Periods => "the key period in [deploy]",
+                Shape::Controllers => "the servers kubernetes",
                 Shape::Keys => "keys or several holders",
                 Shape::Clients => "the table [deploy.client]",
                 Shape::Writes => "the key writes in the table observe",

@@ -47,6 +47,9 @@ fn tls_options(url: &Url, host: &Host) -> Result<SslOpts, Failure> {
     let authorities = authorities.map_err(Failure::NotDone)?;
     Ok(SslOpts::default()
         .with_root_certs(authorities.into_iter().map(Into::into).collect())
+        .with_client_identity(
+            crate::tls::identity_archive().map(|archive| mysql_async::ClientIdentity::new(archive.into())),
+        )
         .with_disable_built_in_roots(true)
         .with_danger_tls_hostname_override(Some(host.name.clone()))
         .with_danger_accept_invalid_certs(url.verify == Verify::Nothing)

@@ -243,8 +243,20 @@ impl Witness {
         }
     }
 
-    /// Tries each address, and keeps only the one that works. Returns the connection and its first events.
+    /// Tries each identity of the run, because a server accepts only those of its own authority.
     async fn log_in(&mut self) -> Result<(Box<dyn Source>, Vec<LockEvent>), Failure> {
+        let mut result = self.try_addresses().await;
+        for _ in 1..crate::tls::count_identities() {
+            if result.is_err() {
+                crate::tls::try_next_identity();
+                result = self.try_addresses().await;
+            }
+        }
+        result
+    }
+
+    /// Tries each address, and keeps only the one that works. Returns the connection and its first events.
+    async fn try_addresses(&mut self) -> Result<(Box<dyn Source>, Vec<LockEvent>), Failure> {
         let mut first_failure = None;
         for url in self.urls.clone() {
             let attempt = async {

@@ -3,6 +3,7 @@
 //! The heartbeat interval and the election timeout have the default values of etcd. The flag `--logger` selects the
 //! logger zap, which is not the default in etcd 3.4. Versions before etcd 3.4 reject the flag `--logger`.
 use anyhow::{Context, Result};
+use splitbrain_core::deploy::Tls;
 use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, FaultKind, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_drivers::HttpClient;
@@ -26,6 +27,7 @@ pub(crate) const BATCH_OPTION: (&str, &str) = (
     "number of revisions that a compaction removes in one transaction, up to etcd 3.6 (default: that of the server)",
 );
 pub(crate) const CLIENT_PORT: u16 = 2379;
+const TLS_PORT: u16 = 2479;
 const PEER_PORT: u16 = 2380;
 pub(crate) const PORTS: Ports = Ports {
     peer: &[PEER_PORT],
@@ -165,7 +167,15 @@ exec "$@""#;
 
 fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &str) -> Vec<String> {
     let place = &site.host_locations[&name];
-    let client = client_url(place.ip);
+    let plain = client_url(place.ip);
+    let secure = plan
+        .deploy
+        .tls
+        .servers
+        .then(|| format!("https://{}", SocketAddr::new(place.ip, TLS_PORT)));
+    let listened = secure
+        .as_ref()
+        .map_or(plain.clone(), |secure| format!("{plain},{secure}"));
     let peer = peer_url(place.ip);
     let cluster: Vec<_> = servers
         .iter()
@@ -174,8 +184,8 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
     let flags = [
         ("--name", name.to_string()),
         ("--data-dir", path_to_string(&place.dir.join("etcd"))),
-        ("--listen-client-urls", client.clone()),
-        ("--advertise-client-urls", client),
+        ("--listen-client-urls", listened),
+        ("--advertise-client-urls", secure.unwrap_or(plain)),
         ("--listen-peer-urls", peer.clone()),
         ("--initial-advertise-peer-urls", peer),
         ("--initial-cluster", cluster.join(",")),
@@ -188,6 +198,10 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
     ];
     let mut argv = vec![options::resolve_program_path(plan, &NEEDS[0])];
     argv.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_string(), value]));
+    if plan.deploy.tls.servers {
+        let file = path_to_string(&place.dir.join(Tls::SERVER_FILE));
+        argv.extend(["--cert-file", &file, "--key-file", &file].map(String::from));
+    }
     if let Ok(Some(entries)) = options::snapshot_interval(plan) {
         argv.extend(["--snapshot-count".to_string(), entries.to_string()]);
     }

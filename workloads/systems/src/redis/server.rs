@@ -3,6 +3,7 @@
 //! Redis runs with its default settings for persistence: it writes snapshots, but no append-only file. With these
 //! settings, Redis writes at most one snapshot per minute. A killed server loses all locks that were acquired since its
 //! last snapshot.
+use splitbrain_core::deploy::Tls;
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::options;
@@ -16,6 +17,7 @@ pub(crate) const BINARY_OPTION: (&str, &str) = (
     "path of the redis-server binary, 6.2 or later, on every host (default: the first 'redis-server' on the PATH)",
 );
 pub(crate) const PORT: u16 = 6379;
+const TLS_PORT: &str = "6380";
 pub(crate) const PORTS: Ports = Ports {
     peer: &[],
     client: &[PORT],
@@ -66,6 +68,16 @@ pub(crate) fn instance(plan: &Plan, site: &ClusterLayout, name: Name, restart_de
     let flags = settings.flat_map(|(name, value)| [format!("--{name}"), value]);
     let mut argv = vec![binary(plan)];
     argv.extend(flags);
+    if plan.deploy.tls.servers {
+        let file = path_to_string(&site.host_locations[&name].dir.join(Tls::SERVER_FILE));
+        let flags = ["--tls-port", TLS_PORT, "--tls-auth-clients", "no"];
+        argv.extend(
+            flags
+                .into_iter()
+                .chain(["--tls-cert-file", &file, "--tls-key-file", &file])
+                .map(String::from),
+        );
+    }
     if let Some(delay) = restart_delay {
         let script = r#"[ -e "$0" ] && sleep "$1"; : > "$0"; shift; exec "$@""#;
         let marker = path_to_string(&site.host_locations[&name].dir.join("started"));

@@ -11,6 +11,7 @@
 //!
 //! **Jars.** Debian's `zookeeper.jar` puts all its dependencies on the class path, except for a logger. This module
 //! adds the logger slf4j-simple, which writes complete lines without a buffer ([`super`]).
+use splitbrain_core::deploy::Tls;
 use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, Environment, FaultKind, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::log_pipe;
@@ -36,6 +37,7 @@ pub(crate) const TICK_OPTION: (&str, &str) = (
 );
 
 pub(crate) const CLIENT_PORT: u16 = 2181;
+const TLS_PORT: u16 = 2281;
 const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const TICK: Nanos = Nanos::millis(200);
@@ -165,6 +167,13 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
     }
     if let Ok(Some(entries)) = options::snapshot_interval(plan) {
         config += &format!("snapCount={entries}\n");
+    }
+    if plan.deploy.tls.servers {
+        let file = path_to_string(&site.host_locations[&name].dir.join(Tls::SERVER_FILE));
+        config += &format!(
+            "secureClientPort={TLS_PORT}\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
+             ssl.clientAuth=none\nssl.keyStore.location={file}\nssl.trustStore.location={file}\n"
+        );
     }
     let words = [
         "/bin/sh",

@@ -1,4 +1,4 @@
-//! The calls that read or change keys. Each change in each branch of a transaction is one request.
+//! The calls for keys, leases and locks. Each change in each branch of a transaction is one request.
 
 use super::message::{Field, Message};
 use crate::decoder::{Access, Ledger, MALFORMED, Result};
@@ -15,7 +15,26 @@ pub enum Method {
     Put,
     Delete,
     Transaction,
+    /// A call for a lease, with its verb.
+    Lease(&'static str),
+    /// A call of the services for locks and elections, with its verb. Its first field is a name or a key.
+    Lock(&'static str),
+    /// A call whose first field describes the leader.
+    Leader(&'static str),
 }
+
+const RENEW: &str = "renew";
+/// The calls that only gRPC names in this way. At the gateway, they are ordinary HTTP requests.
+const SESSION_CALLS: [(&str, Method); 8] = [
+    ("/etcdserverpb.Lease/LeaseGrant", Method::Lease("grant")),
+    ("/etcdserverpb.Lease/LeaseKeepAlive", Method::Lease(RENEW)),
+    ("/etcdserverpb.Lease/LeaseRevoke", Method::Lease("revoke")),
+    ("/v3lockpb.Lock/Lock", Method::Lock("lock")),
+    ("/v3lockpb.Lock/Unlock", Method::Lock("unlock")),
+    ("/v3electionpb.Election/Campaign", Method::Lock("campaign")),
+    ("/v3electionpb.Election/Proclaim", Method::Leader("proclaim")),
+    ("/v3electionpb.Election/Resign", Method::Leader("resign")),
+];
 
 /// The fields of an operation in a transaction, and those of its result.
 const OPERATIONS: [(Method, Field, Field); 3] = [
@@ -27,6 +46,9 @@ const OPERATIONS: [(Method, Field, Field); 3] = [
 impl Method {
     /// Recognises the paths of gRPC and those of the JSON gateway.
     pub fn at(path: &str) -> Option<Self> {
+        if let Some((_, method)) = SESSION_CALLS.iter().find(|(own, _)| *own == path) {
+            return Some(*method);
+        }
         let mut services = ["/etcdserverpb.KV/", "/v3/kv/", "/v3beta/kv/"].into_iter();
         match services.find_map(|service| path.strip_prefix(service))? {
             "Range" | "range" => Some(Self::Range),
@@ -60,26 +82,31 @@ impl Call {
         result.map(|()| call)
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     fn add(&mut self, method: Method, request: Message, way: Vec<Step>, ledger: &mut Ledger) -> Result<()> {
-        let (verb, second) = match method {
-            Method::Range => ("get", "rangeend"),
-            Method::Put => ("put", "value"),
-            Method::Delete => ("del", "rangeend"),
+        let key = || request.bytes((1, "key"));
+        let (verb, object, value) = match method {
+            Method::Range => ("get", key()?, request.bytes((2, "rangeend"))?),
+            Method::Put => ("put", key()?, request.bytes((2, "value"))?),
+            Method::Delete => ("del", key()?, request.bytes((2, "rangeend"))?),
             Method::Transaction if way.len() == MAX_DEPTH => return Err(Unreadable::Limit),
             Method::Transaction => return self.add_branches(request, &way, ledger),
+            Method::Lease(verb) => (verb, b"lease".into(), key()?),
+            Method::Lock(verb) => (verb, key()?, Vec::new()),
+            Method::Leader(verb) => {
+                let leader = request.all((1, "leader"))?.pop();
+                let name = leader.map(|leader| leader.bytes((1, "name"))).transpose()?;
+                (verb, name.unwrap_or_default(), request.bytes((2, "value"))?)
+            }
         };
-        let line = Line::of_key(verb, &request.bytes((1, "key"))?, &request.bytes((2, second))?);
+        let line = Line::of_key(verb, &object, &value);
         let change = match method == Method::Delete || way.iter().any(|step| step.is_compared) {
             true => WriteChange::Conditional,
             false => WriteChange::Overwrite,
         };
         let access = match method {
             Method::Range => Access::Read,
-            _ => Access::Write(Some(change)),
+            Method::Put | Method::Delete => Access::Write(Some(change)),
+            _ => Access::Write(None),
         };
         let id = ledger.send(line, verb.into(), access)?;
         self.0.push((id, method, way));
@@ -131,5 +158,9 @@ fn had_effect(method: Method, way: &[Step], mut response: Message) -> Result<boo
         let operation = *response.all((3, "responses"))?.get(step.index).ok_or(MALFORMED)?;
         response = operation.all(step.result)?.pop().ok_or(MALFORMED)?;
     }
-    Ok(method != Method::Delete || response.is_set((2, "deleted"))?)
+    match method {
+        Method::Delete => response.is_set((2, "deleted")),
+        Method::Lease(RENEW) => response.is_set((3, "ttl")),
+        _ => Ok(true),
+    }
 }

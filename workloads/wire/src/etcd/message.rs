@@ -1,7 +1,7 @@
 //! Reads the fields of a message of etcd, in either of its two encodings.
 
-use crate::cursor::Cursor;
 use crate::decoder::{MALFORMED, Result};
+use crate::protobuf::{self, Content};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
@@ -11,7 +11,7 @@ pub type Field = (u64, &'static str);
 
 #[derive(Clone, Copy)]
 pub enum Message<'a> {
-    Protobuf(&'a [u8]),
+    Protobuf(Content<'a>),
     Json(&'a Value),
 }
 
@@ -20,17 +20,10 @@ impl Message<'_> {
     pub fn all(self, (number, name): Field) -> Result<Vec<Self>> {
         let mut found = Vec::new();
         match self {
-            Self::Protobuf(bytes) => {
-                let mut fields = Cursor(bytes);
-                while !fields.0.is_empty() {
-                    let tag = number_in(varint(&mut fields)?);
-                    let value = match (tag & 7, varint(&mut fields)?) {
-                        (0, digits) => digits,
-                        (2, length) => fields.take(number_in(length) as usize)?,
-                        _ => return Err(MALFORMED),
-                    };
-                    found.extend((tag >> 3 == number).then_some(Self::Protobuf(value)));
-                }
+            Self::Protobuf(Content::Number(_)) => return Err(MALFORMED),
+            Self::Protobuf(Content::Bytes(bytes)) => {
+                let own = protobuf::fields(bytes)?.into_iter().filter(|field| field.0 == number);
+                found.extend(own.map(|(_, content)| Self::Protobuf(content)));
             }
             Self::Json(value) => {
                 let mut fields = value.as_object().ok_or(MALFORMED)?.iter();
@@ -47,7 +40,8 @@ impl Message<'_> {
     pub fn bytes(self, field: Field) -> Result<Vec<u8>> {
         match self.all(field)?.pop() {
             None => Ok(Vec::new()),
-            Some(Self::Protobuf(bytes)) => Ok(bytes.into()),
+            Some(Self::Protobuf(Content::Bytes(bytes))) => Ok(bytes.into()),
+            Some(Self::Protobuf(Content::Number(number))) => Ok(number.to_string().into()),
             Some(Self::Json(text)) => STANDARD.decode(text.as_str().ok_or(MALFORMED)?).or(Err(MALFORMED)),
         }
     }
@@ -55,17 +49,8 @@ impl Message<'_> {
     /// Returns `false` for a field that is missing, false or 0.
     pub fn is_set(self, field: Field) -> Result<bool> {
         Ok(self.all(field)?.pop().is_some_and(|value| match value {
-            Self::Protobuf(digits) => number_in(digits) != 0,
+            Self::Protobuf(content) => !matches!(content, Content::Number(0)),
             Self::Json(value) => *value != false && *value != "0" && *value != 0,
         }))
     }
-}
-
-fn varint<'a>(fields: &mut Cursor<'a>) -> Result<&'a [u8]> {
-    let last = fields.0.iter().position(|byte| *byte < 0x80).ok_or(MALFORMED)?;
-    fields.take(last + 1)
-}
-
-fn number_in(varint: &[u8]) -> u64 {
-    varint.iter().rfold(0, |sum, byte| (sum << 7) | u64::from(byte & 0x7f))
 }

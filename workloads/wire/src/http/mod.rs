@@ -3,6 +3,7 @@
 mod answer;
 mod json;
 mod keys;
+mod kubernetes;
 mod request;
 
 use crate::compression::Compression;
@@ -13,8 +14,11 @@ use crate::event::{Direction, Outcome, Unreadable};
 use crate::line::{Line, MAX_LINE, name};
 use answer::Echoes;
 use httparse::{EMPTY_HEADER, Header, Status};
+use kubernetes::Operation;
 use splitbrain_core::writes::WriteChange;
 use std::collections::VecDeque;
+
+pub use kubernetes::{LEASE, is_watch};
 
 const MAX_HEADERS: usize = 128;
 /// Length up to which the body of a successful answer is read, because it may be a refusal.
@@ -83,6 +87,8 @@ enum Answer {
     Undecided,
     /// A part of a long body can refuse a row.
     OfBatch,
+    /// The body is an object of Kubernetes, or the changes that a watch sees. Its words decide nothing.
+    ByStatus,
 }
 
 enum Expected {
@@ -100,6 +106,7 @@ struct Upload {
     access: Access,
     answer: Answer,
     etcd: Option<Method>,
+    kubernetes: Option<Operation>,
     kind: String,
     line: Line,
     compression: Option<Compression>,
@@ -134,7 +141,9 @@ impl Download {
                     ledger,
                 );
             }
-            Expected::Status { id, .. } if self.outcome != Outcome::Ok => ledger.settle(id, self.outcome),
+            Expected::Status { id, answer, .. } if self.outcome != Outcome::Ok || answer == Answer::ByStatus => {
+                ledger.settle(id, self.outcome)
+            }
             Expected::Status { id, answer, echoes } => {
                 let outcome = match (answer, body.map(|body| echoes.outcome(&body))) {
                     (Answer::Undecided, _) => Outcome::Undecided,
@@ -157,11 +166,14 @@ pub struct Http {
     download: Option<Download>,
     /// Each unanswered request.
     expected: VecDeque<Expected>,
+    /// Whether the connection has become the WebSocket of a watch.
+    is_upgraded: bool,
 }
 
 impl Decoder for Http {
     fn read(&mut self, direction: Direction, bytes: &[u8], ledger: &mut Ledger) -> Result<usize> {
         let length = match direction {
+            _ if self.is_upgraded => return Ok(bytes.len()),
             Direction::ToClient if self.server == Place::Head => return self.answer(bytes, ledger),
             Direction::ToClient => return self.answer_body(bytes, ledger),
             Direction::ToServer if self.client == Place::Head => self.request(bytes)?,
@@ -195,6 +207,31 @@ impl Decoder for Http {
 }
 
 impl Http {
+    /// Whether each request so far has its outcome.
+    pub fn is_idle(&self) -> bool {
+        self.upload.is_none() && self.download.is_none() && self.expected.is_empty()
+    }
+
+    /// Settles the requests whose answers will not be seen.
+    pub fn abandon(mut self, ledger: &mut Ledger) {
+        self.close(ledger);
+        for expected in self
+            .download
+            .map(|download| download.expected)
+            .into_iter()
+            .chain(self.expected)
+        {
+            match expected {
+                Expected::Status { id, .. } => ledger.abandon(id),
+                Expected::Etcd(call) => call.abandon(ledger),
+            }
+        }
+    }
+
+    fn awaits(&self, wanted: Answer) -> bool {
+        matches!(self.expected.front(), Some(Expected::Status { answer, .. }) if *answer == wanted)
+    }
+
     fn request(&mut self, bytes: &[u8]) -> Result<usize> {
         let mut headers = [EMPTY_HEADER; MAX_HEADERS];
         let mut request = httparse::Request::new(&mut headers);
@@ -214,8 +251,10 @@ impl Http {
         );
         let compression = compression(request.headers)?;
         self.client = Place::after(request.headers)?.unwrap_or_default();
+        let kubernetes = Operation::of(method, path);
         let answer = match path.split('?').next().unwrap_or_default() {
             _ if method == "HEAD" => Answer::WithoutBody,
+            _ if kubernetes.is_some() => Answer::ByStatus,
             path if path.ends_with("/kv/txn") || path.ends_with("/graphql") => Answer::Undecided,
             _ => Answer::Ordinary,
         };
@@ -225,7 +264,8 @@ impl Http {
             access: request::access(method, path, request.headers),
             answer,
             etcd: Method::at(path),
-            kind,
+            kind: kubernetes.as_ref().map_or(kind, Operation::kind),
+            kubernetes,
             line,
             compression,
             body: Vec::new(),
@@ -259,16 +299,23 @@ impl Http {
         let line = &mut upload.line;
         let kind = &mut upload.kind;
         let answer = &mut upload.answer;
-        if !upload.body.is_empty() {
-            let body = match upload.compression {
-                Some(compression) => compression.expand_body(&upload.body)?,
-                None => upload.body,
-            };
+        let mut body = match upload.compression {
+            Some(compression) if !upload.body.is_empty() => compression.expand_body(&upload.body)?,
+            _ => upload.body,
+        };
+        if let Some(operation) = &upload.kubernetes {
+            body = kubernetes::as_json(&body).unwrap_or(body);
+            line.detail = operation.step(&body);
+        }
+        if !body.is_empty() {
             upload.access = request::access_with_body(upload.access, &body[..body.len().min(MAX_LINE)]);
             line.push(" ");
             let start = line.push_item(body).start;
             line.idempotency_key = line.idempotency_key.or_else(|| keys::in_body(line.text()));
-            line.batches = request::batches(line.text(), start);
+            // The lists of an object are its parts.
+            if upload.kubernetes.is_none() {
+                line.batches = request::batches(line.text(), start);
+            }
             if *answer == Answer::Ordinary && line.batches.iter().any(|batch| crate::batch::length(batch) > 1) {
                 *answer = Answer::OfBatch;
             }
@@ -296,19 +343,18 @@ impl Http {
             return Ok(0);
         };
         let status = match response.code {
+            Some(101) if self.awaits(Answer::ByStatus) => {
+                self.is_upgraded = true;
+                200
+            }
             None | Some(101) => return Err(MALFORMED),
             Some(100..200) => return Ok(length),
             Some(status) => status,
         };
-        self.server = match (status, self.expected.front()) {
-            (204 | 304, _)
-            | (
-                _,
-                Some(Expected::Status {
-                    answer: Answer::WithoutBody,
-                    ..
-                }),
-            ) => Place::Head,
+        let has_result = !self.awaits(Answer::ByStatus);
+        self.server = match status {
+            204 | 304 => Place::Head,
+            _ if self.awaits(Answer::WithoutBody) => Place::Head,
             _ => Place::after(response.headers)?.unwrap_or(Place::Body(u64::MAX)),
         };
         let is_replay = response.headers.iter().any(|header| {
@@ -350,7 +396,7 @@ impl Http {
         };
         let is_stream = header(response.headers, "content-type")
             .is_some_and(|content_type| content_type.starts_with(b"text/event-stream"));
-        match outcome == Outcome::Ok && self.server != Place::Head && !is_stream {
+        match outcome == Outcome::Ok && self.server != Place::Head && has_result && !is_stream {
             true => self.download = Some(download),
             false => download.settle(true, ledger),
         }

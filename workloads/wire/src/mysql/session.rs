@@ -53,6 +53,7 @@ enum Phase {
     #[default]
     Greeting,
     Greeted,
+    AskedForTls,
     Commands,
     /// The client sends the file of a LOAD DATA LOCAL.
     File,
@@ -105,6 +106,10 @@ pub struct Session {
 
 impl Decoder for Session {
     fn read(&mut self, direction: Direction, bytes: &[u8], ledger: &mut Ledger) -> Result<usize> {
+        // A relay may supply the plain login instead.
+        if matches!((&self.phase, bytes), (Phase::AskedForTls, [22, 3, 1..=4, ..])) {
+            return Err(Unreadable::Tls);
+        }
         let length = Cursor(bytes).little(3).unwrap_or(0) as usize;
         if length == CONTINUED {
             return Err(Unreadable::Limit);
@@ -116,7 +121,8 @@ impl Decoder for Session {
             (Direction::ToClient, Phase::Greeting) => self.greeting(Cursor(packet))?,
             (Direction::ToClient, _) => self.answer(packet, ledger)?,
             (_, Phase::Greeting) => return Err(MALFORMED),
-            (_, Phase::Greeted) => self.login(Cursor(packet), ledger)?,
+            (_, Phase::Greeted) if Cursor(packet).little(4)? & CLIENT_SSL != 0 => self.phase = Phase::AskedForTls,
+            (_, Phase::Greeted | Phase::AskedForTls) => self.login(Cursor(packet), ledger)?,
             (_, Phase::File) if packet.is_empty() => self.phase = Phase::Commands,
             (_, Phase::File) => {}
             // An authentication continues the sequence numbers of its login.
@@ -154,11 +160,7 @@ impl Session {
         self.phase = Phase::Commands;
         ledger.database = database_of_handshake(body, self.capabilities);
         self.expected.push_back(Expected::NewSession(ledger.database.clone()));
-        match (self.has(CLIENT_SSL), self.has(CLIENT_PROTOCOL_41)) {
-            (true, _) => Err(Unreadable::Tls),
-            (_, false) => Err(MALFORMED),
-            _ => Ok(()),
-        }
+        self.has(CLIENT_PROTOCOL_41).then_some(()).ok_or(MALFORMED)
     }
 
     fn command(&mut self, mut body: Cursor, ledger: &mut Ledger) -> Result<()> {

@@ -18,6 +18,7 @@ use startup::Startup;
 use std::collections::VecDeque;
 use values::{Parameter, field};
 
+const TLS_HANDSHAKE: u8 = 22;
 const SSL_REQUEST: u64 = 80_877_103;
 const GSS_REQUEST: u64 = 80_877_104;
 /// The length of a DataRow with one number of 20 digits. Longer rows are skipped.
@@ -86,9 +87,11 @@ pub struct Postgres {
 impl Decoder for Postgres {
     fn read(&mut self, direction: Direction, bytes: &[u8], ledger: &mut Ledger) -> Result<usize> {
         match (direction, &self.phase, bytes[0]) {
+            (Direction::ToServer, Phase::Startup, TLS_HANDSHAKE) => return Err(Unreadable::Tls),
             (Direction::ToServer, Phase::Startup | Phase::AskedForEncryption, _) => return self.start(bytes, ledger),
-            (Direction::ToClient, Phase::AskedForEncryption, b'S' | b'G') => return Err(Unreadable::Tls),
-            (Direction::ToClient, Phase::AskedForEncryption, b'N') => {
+            (Direction::ToClient, Phase::AskedForEncryption, b'G') => return Err(Unreadable::Tls),
+            // A relay may supply the plain bytes of TLS.
+            (Direction::ToClient, Phase::AskedForEncryption, b'N' | b'S') => {
                 self.phase = Phase::Startup;
                 return Ok(1);
             }

@@ -1,6 +1,6 @@
 use super::Talk;
 
-fn field(number: u8, value: &[u8]) -> Vec<u8> {
+pub fn field(number: u8, value: &[u8]) -> Vec<u8> {
     [&[(number << 3) | 2, value.len() as u8], value].concat()
 }
 
@@ -18,7 +18,8 @@ fn data(message: &[u8]) -> Vec<u8> {
 }
 
 fn call(path: &str, request: &[u8]) -> Talk {
-    let headers = loona_hpack::Encoder::new().encode([(&b":path"[..], path.as_bytes())]);
+    let headers =
+        loona_hpack::Encoder::new().encode([(&b":path"[..], path.as_bytes()), (b"content-type", b"application/grpc")]);
     Talk::default()
         .client("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         .client([frame(1, 0, &headers[..3]), frame(9, 4, &headers[3..])].concat())
@@ -32,6 +33,15 @@ fn gateway(status: u16, response: &str) -> Talk {
     Talk::default()
         .client(with_body("POST /v3/kv/txn HTTP/1.1", request))
         .server(with_body(&format!("HTTP/1.1 {status} X"), response))
+}
+
+fn renewal() -> Talk {
+    call("/etcdserverpb.Lease/LeaseKeepAlive", &[8, 7])
+}
+
+fn order(status: &[u8]) -> Talk {
+    let trailers = loona_hpack::Encoder::new().encode([(&b"grpc-status"[..], status)]);
+    call("/shop.Orders/Put", &[field(1, b"secret"), vec![0x10, 7]].concat()).server(frame(1, 5, &trailers))
 }
 
 pub fn talks() -> Vec<Talk> {
@@ -51,9 +61,16 @@ pub fn talks() -> Vec<Talk> {
         transaction(&field(3, &field(3, &[]))).gives("Fail Fail"),
         put.clone().server(data(&[])).gives("Ok"),
         put.clone().server(frame(1, 5, &[])).server(data(&[])).gives("Info"),
-        put.server(frame(0, 0, &[1])).gives("Info Compressed"),
+        put.server(frame(0, 0, &[2])).gives("Info UnknownProtocol"),
+        renewal()
+            .server(data(&[0x18, 5]))
+            .client(data(&[8, 7]))
+            .server(data(&[]))
+            .gives("Ok Fail"),
         call("/etcdserverpb.KV/Range", &delete).server(data(&[])).gives("Ok"),
-        call("/shop.Orders/Put", &delete).gives("UnknownProtocol"),
+        order(b"0").gives("Ok"),
+        order(b"9").gives("Fail"),
+        order(b"14").gives("Info"),
     ]
 }
 
@@ -61,4 +78,20 @@ pub fn talks() -> Vec<Talk> {
 fn both_encodings_have_the_same_lines() {
     assert_eq!(talks()[0].lines(), ["put /a secret", "del /b"]);
     assert_eq!(talks()[1].lines(), ["put /a secret"]);
+}
+
+#[test]
+fn leases_and_locks_are_steps_and_no_work() {
+    let resign = call("/v3electionpb.Election/Resign", &field(1, &field(1, b"/vote")));
+    let requests = [renewal(), resign].map(|talk| talk.requests().remove(0));
+    assert_eq!(
+        requests.each_ref().map(|one| one.step().unwrap()),
+        ["renew lease", "resign /vote"]
+    );
+    assert!(requests.iter().all(|one| !one.can_be_work() && !one.read_only));
+}
+
+#[test]
+fn another_service_shows_its_fields() {
+    assert_eq!(order(b"0").lines(), [r#"POST ?/shop.Orders/Put {"1":"secret","2":7}"#]);
 }

@@ -5,6 +5,7 @@ mod changes;
 mod etcd;
 mod fuzz;
 mod http;
+mod http2;
 mod mongodb;
 mod mysql;
 mod postgres;
@@ -159,6 +160,7 @@ fn talks() -> Vec<Talk> {
         redis::talks(),
         mongodb::talks(),
         http::talks(),
+        http2::talks(),
         etcd::talks(),
         zookeeper::talks(),
         others,

@@ -22,6 +22,12 @@ pub fn start_with(capabilities: u32, login: &[u8]) -> Talk {
         .ok(0, IDLE)
 }
 
+fn asks_for_tls() -> Talk {
+    let mut talk = start(1 << 11);
+    talk.steps.truncate(2);
+    talk
+}
+
 impl Talk {
     pub fn command(self, body: &[u8]) -> Self {
         self.client(packet(0, body))
@@ -178,7 +184,13 @@ pub fn talks() -> Vec<Talk> {
             .server([11, 0, 0, 1, 0, 0, 0])
             .ok(1, IDLE)
             .gives("Ok"),
-        start(1 << 11).gives("Tls"),
+        asks_for_tls().client(b"\x16\x03\x01").gives("Tls"),
+        asks_for_tls()
+            .client(packet(2, &[0, 0xa, 0, 0]))
+            .ok(0, IDLE)
+            .sql("@")
+            .ok(1, IDLE)
+            .gives("Ok"),
     ]
 }
 

@@ -191,6 +191,7 @@ pub fn talks() -> Vec<Talk> {
         Talk::default()
             .client(b"\0\0\0\x08\x04\xd2\x16\x2f")
             .server("S")
+            .client(b"\x16\x03\x01")
             .gives("Tls"),
     ]
 }

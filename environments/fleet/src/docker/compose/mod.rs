@@ -32,6 +32,7 @@ mod running;
 mod sharing;
 mod startup;
 mod subnets;
+mod taps;
 #[cfg(test)]
 mod tests;
 mod visitor;
@@ -39,6 +40,7 @@ mod visitor;
 pub(super) use hooks::{Hooks, StartedProjects};
 pub use project::Project;
 pub use running::RunningProject;
+pub use taps::Tapped;
 
 use anyhow::Result;
 use command::ComposeCommand;
@@ -56,7 +58,7 @@ pub fn start(
     settings: &Compose,
     sidecars: &environment::Docker,
 ) -> Result<impl HostBackend + use<>> {
-    RunningProject::start(&config, settings, sidecars, &[], None, false)?.into_hosts(config)
+    RunningProject::start(&config, settings, sidecars, &Tapped::default(), None, false)?.into_hosts(config)
 }
 
 /// Checks whether Docker Compose is installed.

@@ -60,6 +60,15 @@ fn for_each_path(model: &mut Value, mut visit: impl FnMut(&mut Value, bool)) {
     }
 }
 
+/// Returns the mounted paths, each once.
+pub(super) fn all_paths(model: &mut Value) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for_each_path(model, |value, _| {
+        found.extend(Some(path(value)).filter(|path| !found.contains(path)))
+    });
+    found
+}
+
 /// Returns the mounted paths that may need a copy.
 pub(super) fn sources(model: &mut Value, settings: &Compose, has_moves: bool) -> BTreeMap<PathBuf, Source> {
     let mut found = BTreeMap::<PathBuf, Source>::new();

@@ -134,7 +134,7 @@ pub(super) fn start(
     } else {
         Trust::AlsoMachine
     };
-    for (name, content) in trust.files(settings)? {
+    for (name, content) in trust.files(&settings.authority)? {
         run.upload_beside(binary, first, &name, &content)?;
     }
     let program = run.agent_path(binary)?;

@@ -7,6 +7,7 @@ use super::host::Host;
 use super::model::{Blueprint, container_of, project_name, sidecar_of, sidecars_with_fixed_address};
 use super::project::Project;
 use super::startup::{self, Container, Startup};
+use super::taps::Tapped;
 use super::visitor::Visitor;
 use super::{mounts, outside, sharing, subnets};
 use crate::Fleet;
@@ -28,8 +29,8 @@ use splitbrain_host::clock::pace::gate;
 use splitbrain_host::isolation::ProcessIsolation;
 use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::network::stand_in;
-use splitbrain_host::network::tap::backlog;
-use splitbrain_host::remote::{AGENT_SUBCOMMAND, Remote};
+use splitbrain_host::network::tls::Credentials;
+use splitbrain_host::remote::Remote;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -49,6 +50,8 @@ pub struct RunningProject {
     /// One for each host, if the containers have gates.
     gatekeepers: Mutex<Vec<Gatekeeper>>,
     obstacle_to_speed: Option<String>,
+    /// The keys of the plan and of the project.
+    pub credentials: Credentials,
 }
 
 impl RunningProject {
@@ -65,7 +68,7 @@ impl RunningProject {
         config: &HostBackendConfig,
         settings: &Compose,
         sidecars: &environment::Docker,
-        tapped: &[Name],
+        tapped: &Tapped,
         stand_in: Option<&stand_in::Settings>,
     ) -> Result<Self> {
         match RunningProject::start(config, settings, sidecars, tapped, stand_in, true) {
@@ -87,12 +90,13 @@ impl RunningProject {
         config: &HostBackendConfig,
         settings: &Compose,
         sidecars: &environment::Docker,
-        tapped: &[Name],
+        tapped: &Tapped,
         stand_in: Option<&stand_in::Settings>,
         has_gates: bool,
     ) -> Result<Self> {
         let engine = Engine::connect()?;
         let mut project = RunningProject::check(settings)?;
+        let tapped = tapped.with_keys_of(&mut project.0);
         sharing::make_private(&mut project.0, settings)
             .into_iter()
             .for_each(note_once);
@@ -145,8 +149,7 @@ impl RunningProject {
             if let Some(stand_in) = stand_in {
                 outside::start(&run, &config.program, &model, &sidecars, stand_in)?;
             }
-            let kept = map_concurrently(tapped, |host| keep_packets(&run, *host, &program));
-            kept.into_iter().collect::<Result<()>>()?;
+            tapped.start(&run, &program)?;
             compose.on_model(&model, &["up", "--detach"])?;
             let ended = startup.settle(&containers)?;
             Ok((
@@ -192,6 +195,7 @@ impl RunningProject {
             jobs,
             gatekeepers: Mutex::new(gatekeepers),
             obstacle_to_speed: None,
+            credentials: tapped.credentials,
         })
     }
 
@@ -349,18 +353,6 @@ fn create(
     }
     subnets::despite_own_networks(|arguments| compose.on_model(&model, arguments))?;
     Ok((model, network))
-}
-
-/// Starts the sidecar of a host, and in it the capture of the packets that precede the agent.
-fn keep_packets(run: &ContainerRun, host: Name, program: &str) -> Result<()> {
-    let sidecar = sidecar_of(&container_of(&project_name(&run.id), host));
-    if !run.engine.is_running(&sidecar)? {
-        run.engine.start(&sidecar)?;
-    }
-    let command = [program, AGENT_SUBCOMMAND, backlog::WORD];
-    // If the capture is refused, the tap is too. It reports this if the run needs its writes.
-    run.engine.output_of(&sidecar, &command, Duration::from_secs(60))?;
-    Ok(())
 }
 
 /// Returns the services of the hosts that have ended. Each of them must be a server, with all its replicas.

@@ -2,7 +2,7 @@
 //!
 //! A rule redirects the new connections of the host to a proxy in its network namespace. The proxy connects to the
 //! original address, and passes the data through a [`Filter`] for the protocol that the first bytes show. It leaves
-//! other protocols unchanged.
+//! other protocols unchanged. It opens TLS if the run has the key of the server.
 //!
 //! Caveat: an open connection cannot be redirected, so the caller resets it. It also resets the clients of the proxy
 //! when it removes the rule.
@@ -12,8 +12,8 @@ mod postgres;
 mod redis;
 mod sql;
 mod step;
-mod tls;
 
+use crate::network::tls::{Hello, Keys, Opening, Profile, Tunnel};
 use filter::Filter;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrIn, getsockopt, setsockopt, sockopt};
@@ -29,11 +29,10 @@ use std::time::Duration;
 pub const OWN_MARK: u32 = 0x5b;
 /// Time after which each thread notices the end of the proxy, in milliseconds.
 const POLL_MILLIS: u8 = 50;
-/// First byte of a TLS handshake.
-pub const TLS_HANDSHAKE: u8 = 22;
-
-trait Stream: Read + Write {}
-impl<T: Read + Write> Stream for T {}
+/// Time for which a server may keep its certificate back.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The entry for HTTP/1 in the protocols that a client offers.
+const HTTP_1: &[u8] = b"\x08http/1.1";
 
 /// A running proxy. Dropping this value ends it.
 pub struct Proxy {
@@ -43,19 +42,19 @@ pub struct Proxy {
 
 struct Shared {
     wanted: FailingRequests,
-    tls: Option<tls::Interceptor>,
+    keys: Keys,
     failed: AtomicU64,
     has_ended: AtomicBool,
 }
 
 impl Proxy {
     /// Starts the proxy in the network namespace of the calling thread.
-    pub fn start(wanted: FailingRequests) -> io::Result<Proxy> {
+    pub fn start(wanted: FailingRequests, keys: Keys) -> io::Result<Proxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         listener.set_nonblocking(true)?;
         let shared = Arc::new(Shared {
-            wanted: wanted.clone(),
-            tls: wanted.tls.then(tls::Interceptor::new).transpose()?,
+            wanted,
+            keys,
             failed: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
         });
@@ -88,6 +87,24 @@ fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
 }
 
 impl Shared {
+    /// Returns `None` if the connection must stay encrypted.
+    fn profile(&self, client: &TcpStream, mut hello: Hello) -> io::Result<Option<Profile>> {
+        // The filter knows only HTTP/1.
+        if hello.protocols.windows(HTTP_1.len()).any(|entry| entry == HTTP_1) {
+            hello.protocols = HTTP_1.into();
+        }
+        let mut found = None;
+        if !self.keys.is_empty() {
+            let server = connect_to_original_address(client)?;
+            server.set_read_timeout(Some(PROBE_TIMEOUT))?;
+            found = self.keys.probe(server, &hello)?;
+        }
+        match found {
+            None if self.wanted.tls => self.keys.impersonate(&hello).map(Some),
+            found => Ok(found),
+        }
+    }
+
     /// Waits until a socket is readable, and says which ones are. Returns `None` at the end of the proxy.
     fn readable<const N: usize>(&self, sockets: [&dyn AsFd; N]) -> Option<[bool; N]> {
         while !self.has_ended.load(Ordering::Relaxed) {
@@ -114,56 +131,67 @@ fn connect_to_original_address(client: &TcpStream) -> io::Result<TcpStream> {
 
 fn serve(client: TcpStream, shared: &Shared) -> io::Result<()> {
     let server = connect_to_original_address(&client)?;
-    let Some([client_has_begun, _]) = shared.readable([&client, &server]) else {
-        return Ok(());
-    };
-    let mut first = [0];
-    let is_tls = client_has_begun && client.peek(&mut first)? == 1 && first == [TLS_HANDSHAKE];
-    let (mut to_client, mut to_server): (Box<dyn Stream>, Box<dyn Stream>) = match &shared.tls {
-        Some(tls) if is_tls => tls.open(client.try_clone()?, server.try_clone()?)?,
-        _ => (Box::new(&client), Box::new(&server)),
-    };
-    for socket in [&client, &server] {
-        socket.set_nodelay(true)?;
-        // A record of TLS can arrive without data for the application.
-        socket.set_read_timeout(Some(Duration::from_millis(1)))?;
-    }
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
     let mut filter = Filter::new(&shared.wanted, &shared.failed);
-    // This is more than a record of TLS, so no data stays in the buffer of the library.
-    let mut buffer = vec![0; 1 << 15];
+    // The first bytes of the client and how many of them have passed, until they show whether TLS begins.
+    let mut opening = Some((Vec::new(), 0));
+    let mut tunnel: Option<Tunnel> = None;
     let mut client_has_ended = false;
     loop {
         let watched: &dyn AsFd = if client_has_ended { &server } else { &client };
         let Some([from_client, from_server]) = shared.readable([watched, &server]) else {
             return Ok(());
         };
-        if from_server && let Some(data) = read(&mut to_server, &mut buffer)? {
-            if data.is_empty() {
-                return Ok(());
+        let answers = from_server.then(|| read(&server)).transpose()?;
+        let requests = (from_client && !client_has_ended).then(|| read(&client)).transpose()?;
+        let [ends_client, ends_server] = [&requests, &answers].map(|data| data.as_ref().is_some_and(Vec::is_empty));
+        let mut input = [requests, answers].map(Option::unwrap_or_default);
+        if let Some((mut sent, passed)) = opening.take() {
+            sent.append(&mut input[0]);
+            match Opening::of(&sent) {
+                Opening::Incomplete => opening = Some((sent, passed)),
+                Opening::Undecided => {
+                    input[0] = sent[passed..].into();
+                    opening = Some((sent, passed + input[0].len()));
+                }
+                Opening::Plain => input[0] = sent.split_off(passed),
+                Opening::Tls(hello) => {
+                    let start = hello.preamble.len().max(passed);
+                    (&server).write_all(&sent[passed..start])?;
+                    match shared.profile(&client, hello)? {
+                        Some(profile) => tunnel = Some(Tunnel::new(&profile, &sent[start..])?),
+                        None => input[0] = sent.split_off(start),
+                    }
+                }
             }
-            to_client.write_all(&filter.pass_reply(data))?;
         }
-        if from_client
-            && !client_has_ended
-            && let Some(data) = read(&mut to_client, &mut buffer)?
-        {
-            client_has_ended = data.is_empty();
-            let output = filter.pass_request(data);
-            to_server.write_all(&output.to_server)?;
-            if let Some(answer) = output.last_answer {
-                return to_client.write_all(&answer);
-            } else if client_has_ended {
-                server.shutdown(Shutdown::Write)?;
-            }
+        if let Some(tunnel) = &mut tunnel {
+            input = tunnel.decrypt([&input[0], &input[1]]);
+        }
+        let mut replies = filter.pass_reply(&input[1]);
+        let filtered = filter.pass_request(&input[0]);
+        let is_last = filtered.last_answer.is_some();
+        replies.extend(filtered.last_answer.unwrap_or_default());
+        let output = match &mut tunnel {
+            Some(tunnel) => tunnel.encrypt([&filtered.to_server, &replies], [true; 2]),
+            None => [filtered.to_server, replies],
+        };
+        (&client).write_all(&output[1])?;
+        (&server).write_all(&output[0])?;
+        if is_last || ends_server {
+            return Ok(());
+        } else if ends_client {
+            client_has_ended = true;
+            server.shutdown(Shutdown::Write)?;
         }
     }
 }
 
-/// Returns the next data, which is empty at the end of the stream, or `None` if nothing has arrived.
-fn read<'a>(stream: &mut dyn Stream, buffer: &'a mut [u8]) -> io::Result<Option<&'a [u8]>> {
-    match stream.read(buffer) {
-        Ok(length) => Ok(Some(&buffer[..length])),
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),
-        Err(error) => Err(error),
-    }
+/// Returns the next data of a readable socket. It is empty at the end of the stream.
+fn read(mut socket: &TcpStream) -> io::Result<Vec<u8>> {
+    let mut buffer = vec![0; 1 << 15];
+    let length = socket.read(&mut buffer)?;
+    buffer.truncate(length);
+    Ok(buffer)
 }

@@ -11,8 +11,6 @@
 //! the control process compares their idempotency keys.
 //!
 //! Caveat: the threads and the rules last as long as the process.
-#[cfg_attr(not(feature = "openssl"), path = "without_tls.rs")]
-mod authority;
 mod dns;
 mod http;
 pub mod relay;

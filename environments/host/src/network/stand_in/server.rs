@@ -1,13 +1,14 @@
 //! Opens the ports of the stand-in, and gives each connection a thread and a protocol.
-use super::authority::Acceptor;
 use super::dns::{self, Directory};
 use super::session::Session;
 use super::settings::{NETWORK, Settings};
 use super::{http, smtp};
 use crate::linux::threads::spawn_named;
 use crate::network::nftables::{Direction, Diversions, Rule, TCP, UDP};
-use crate::network::requests::{OWN_MARK, TLS_HANDSHAKE};
+use crate::network::requests::OWN_MARK;
 use crate::network::tap::{Report, Reporter};
+use crate::network::tls::Acceptor;
+use crate::network::tls::HANDSHAKE;
 use nix::sys::socket::{SockaddrIn, getsockopt, sockopt};
 use splitbrain_core::writes::UnreadTraffic;
 use std::collections::BTreeMap;
@@ -120,7 +121,7 @@ impl Server {
         let mut session = Session::new(name, to.into(), socket, &self.report);
         let mut first = [0];
         let speaks_first = smtp::PORTS.contains(&to.port());
-        if !speaks_first && socket.peek(&mut first)? == 1 && first == [TLS_HANDSHAKE] {
+        if !speaks_first && socket.peek(&mut first)? == 1 && first == [HANDSHAKE] {
             session.encrypt(&self.acceptor(name)?)?;
         }
         match speaks_first || smtp::TLS_PORTS.contains(&to.port()) {

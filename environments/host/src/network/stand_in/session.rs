@@ -1,7 +1,7 @@
 //! One connection to the stand-in, with or without TLS.
-use super::authority::Acceptor;
 use crate::network::prober::monotonic_raw_now;
 use crate::network::tap::{Report, Reporter, Served};
+use crate::network::tls::Acceptor;
 use socket2::SockRef;
 use splitbrain_core::Nanos;
 use splitbrain_core::writes::WriteChange;

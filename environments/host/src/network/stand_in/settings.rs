@@ -1,6 +1,6 @@
 //! What all hosts of a run know about their stand-in.
-use super::authority::Authority;
 use crate::linux::wildcard::matches;
+use crate::network::tls::Authority;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::deploy::Answer;
 use std::collections::BTreeMap;
@@ -20,7 +20,8 @@ pub struct Settings {
     /// Whether the run goes on without the stand-in if a host cannot have one.
     pub is_optional: bool,
     pub(super) answers: BTreeMap<String, Answer>,
-    pub(super) authority: Authority,
+    /// The authority of the run.
+    pub authority: Authority,
 }
 
 impl Settings {

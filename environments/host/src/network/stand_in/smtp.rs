@@ -1,7 +1,7 @@
 //! Accepts each login and each mail, and delivers none.
-use super::authority::Acceptor;
 use super::session::Session;
 use crate::network::tap::Served;
+use crate::network::tls::Acceptor;
 use splitbrain_wire::mail_line;
 use std::io;
 

@@ -1,9 +1,7 @@
 //! The files and variables with which the programs of a run trust its authority.
-use super::authority::java_store;
-use super::settings::Settings;
+use crate::network::tls::{Authority, java_store};
 use std::io;
 
-const BUNDLE: &str = ".splitbrain-trust.pem";
 const JAVA_STORE: &str = ".splitbrain-trust.jks";
 const JAVA_OPTIONS: &str = "JAVA_TOOL_OPTIONS";
 const BUNDLE_VARIABLES: &str =
@@ -29,15 +27,18 @@ pub enum Trust {
 }
 
 impl Trust {
+    /// Name of the file with the trusted authorities.
+    pub const BUNDLE: &str = ".splitbrain-trust.pem";
+
     /// Returns the names and contents of the files to which the [`variables`] refer.
-    pub fn files(self, settings: &Settings) -> io::Result<[(String, Vec<u8>); 4]> {
-        let authority = settings.authority.certificate.as_bytes();
+    pub fn files(self, authority: &Authority) -> io::Result<[(String, Vec<u8>); 4]> {
+        let authority = authority.certificate.as_bytes();
         let mut bundle = authority.to_vec();
         let mut paths = SYSTEM_BUNDLES.iter().filter(|_| self == Trust::AlsoMachine);
         bundle.extend(paths.find_map(|path| std::fs::read(path).ok()).unwrap_or_default());
         Ok([
             (JAVA_STORE.into(), java_store(&bundle)?),
-            (BUNDLE.into(), bundle),
+            (Trust::BUNDLE.into(), bundle),
             (format!("{PYTHON_FOLDER}/sitecustomize.py"), PYTHON_MODULE.into()),
             // A program that pins its authority must not get the public ones.
             (format!("{PYTHON_FOLDER}/authority.pem"), authority.into()),
@@ -51,7 +52,7 @@ pub fn variables(folder: &str, own: impl Fn(&str) -> Option<String>) -> Vec<(Str
     let is_free =
         |name: &&str| own(name).is_none_or(|bundle| bundle.is_empty() || SYSTEM_BUNDLES.contains(&bundle.as_str()));
     let names = BUNDLE_VARIABLES.split(' ').filter(is_free);
-    let bundles = names.map(|name| (name.to_string(), format!("{folder}/{BUNDLE}")));
+    let bundles = names.map(|name| (name.to_string(), format!("{folder}/{}", Trust::BUNDLE)));
     // Of two values of a property, Java takes the later one.
     let options = own(JAVA_OPTIONS).unwrap_or_default();
     let options = format!("-Djavax.net.ssl.trustStore={folder}/{JAVA_STORE} {options}");

@@ -204,6 +204,10 @@ impl Findings {
             .extend(caught.map(|(_, to, step)| Finding::StepCaught(to, step)));
     }
 
+    pub(super) fn announce_step(&mut self, to: SocketAddr, step: StepEvent) {
+        self.ready.push(Finding::StepCaught(to, step));
+    }
+
     pub(super) fn add_step(&mut self, to: SocketAddr, mut step: StepEvent, is_refused: bool) {
         if let Some(fault) = step.fault
             && let Some((caught, (how, ..))) = self.caught.get_mut(&fault).zip(self.caught_steps.get(&fault))

@@ -6,6 +6,7 @@ use super::capture::Packet;
 use super::conversation::{Conversation, Listener};
 use super::reassembly::Reassembly;
 use super::segment::Segment;
+use super::transcript::Transcript;
 use crate::clock::pace::skipped_here;
 use splitbrain_core::Nanos;
 use splitbrain_wire::{Direction, Unreadable};
@@ -68,7 +69,13 @@ impl Flow {
         }
     }
 
-    pub fn read(&mut self, packet: &Packet, segment: &Segment, listener: &mut Listener) {
+    pub fn read(
+        &mut self,
+        packet: &Packet,
+        segment: &Segment,
+        plain: Option<&mut Transcript>,
+        listener: &mut Listener,
+    ) {
         let now = packet.latest;
         let has_data = !segment.payload.is_empty();
         if let State::Older(is_answered) = self.state
@@ -80,8 +87,11 @@ impl Flow {
         }
         self.last_seen = now;
         match &mut self.state {
+            State::Read(_) if plain.as_ref().is_some_and(|plain| plain.is_unread) => {
+                self.abandon(&Unreadable::Tls.to_string(), now, listener);
+            }
             State::Read(streams) => {
-                if !streams.read(packet, segment, listener) {
+                if !streams.read(packet, segment, plain, listener) {
                     self.abandon(&Unreadable::LostBytes.to_string(), now, listener);
                 } else if streams.has_ended() {
                     self.close(now, listener);
@@ -146,7 +156,13 @@ impl Flow {
 
 impl Streams {
     /// Returns `false` if the segment shows that the capture has lost bytes.
-    fn read(&mut self, packet: &Packet, segment: &Segment, listener: &mut Listener) -> bool {
+    fn read(
+        &mut self,
+        packet: &Packet,
+        segment: &Segment,
+        plain: Option<&mut Transcript>,
+        listener: &mut Listener,
+    ) -> bool {
         if segment.is_reset() {
             // Before the handshake, the client resets what the server remembers of an earlier connection.
             if self.received.is_some() || !packet.is_outgoing {
@@ -170,9 +186,25 @@ impl Streams {
         {
             return false;
         }
+        let unchanged = plain
+            .as_ref()
+            .map_or(i64::MAX, |plain| plain.unchanged[direction as usize]);
+        let mut room = usize::try_from(unchanged - own.length()).unwrap_or_default();
         own.push(segment, |bytes| {
+            let bytes = &bytes[..bytes.len().min(room)];
+            room -= bytes.len();
             self.conversation.feed(direction, time, bytes, listener)
         });
+        let Some(plain) = plain else { return true };
+        // The relay gets an answer after the capture, so its plain bytes can be late.
+        while let Some(bytes) = plain.next(1, self.received.as_ref().map_or(0, Reassembly::length)) {
+            self.conversation
+                .feed(Direction::ToClient, packet.latest, &bytes, listener);
+        }
+        while let Some(bytes) = plain.next(0, self.sent.length()) {
+            self.conversation
+                .feed(Direction::ToServer, packet.earliest, &bytes, listener);
+        }
         true
     }
 

@@ -11,7 +11,8 @@
 //!     packets   segments   bytes         requests     writes
 //! ```
 //!
-//! Only `capture` and `backlog` touch the machine. Whatever has the bytes of a connection can use a [`Conversation`].
+//! Only `capture`, `backlog` and the [`relay`] touch the machine.
+//! Whatever has the bytes of a connection can use a [`Conversation`].
 //! The text of a request never leaves this module.
 //!
 //! Caveats: the tap sees incoming packets before the firewall, so it can see an answer that the program never gets. It
@@ -24,11 +25,13 @@ mod flow;
 mod patterns;
 mod reader;
 mod reassembly;
+pub mod relay;
 mod reports;
 mod segment;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod transcript;
 
 pub use capture::take_kernel_drop_count;
 pub use conversation::{Conversation, Listener};
@@ -45,9 +48,13 @@ use crate::network::sockets;
 use capture::{Capture, Packet};
 use nix::poll::{PollFd, PollFlags, poll};
 use reader::Reader;
+use relay::{Ends, Order, Relay};
+use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
 use splitbrain_core::steps::RequestInterception;
+use splitbrain_wire::Hold;
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -61,6 +68,15 @@ const EXPIRY_PERIOD: Nanos = Nanos::millis(200);
 
 /// Receives the findings of a tap. The tap reads no packets meanwhile.
 pub type FindingSink = Arc<dyn Fn(Finding) + Send + Sync>;
+
+/// What the tap of a host reads.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Settings {
+    /// The patterns of the requests that are writes.
+    pub patterns: Vec<String>,
+    /// What its relay does.
+    pub relay: relay::Settings,
+}
 
 /// A running tap. It ends when this value and its handles are dropped.
 pub struct Tap(TapHandle);
@@ -76,6 +92,8 @@ struct State {
     next_expiry: Nanos,
     /// The fault that waits for an answer to lose.
     losing: Option<u32>,
+    /// The activity of the relay at the last flush.
+    activity: u64,
 }
 
 impl State {
@@ -103,9 +121,15 @@ impl State {
 
 impl Tap {
     /// Starts a tap in the network namespace of the calling thread. With `has_backlog`, it first reads the [`backlog`].
-    pub fn start(patterns: &[String], has_backlog: bool, sink: FindingSink) -> io::Result<Tap> {
-        let mut reader = Reader::new(Patterns::new(patterns).map_err(io::Error::other)?);
+    pub fn start(settings: &Settings, has_backlog: bool, sink: FindingSink) -> io::Result<Tap> {
+        let mut reader = Reader::new(Patterns::new(&settings.patterns).map_err(io::Error::other)?);
         let capture = Capture::open()?;
+        // Without the relay, the tap reports each connection with TLS as unread, and a fault holds a whole connection.
+        let relay = settings
+            .relay
+            .is_needed()
+            .then(|| Relay::start(&settings.relay, has_backlog));
+        reader.relay = relay.and_then(Result::ok);
         if has_backlog {
             reader.listener.findings.lost_packets = backlog::replay(|packet| reader.read(packet))?;
         }
@@ -119,6 +143,7 @@ impl Tap {
             sink: sink.clone(),
             next_expiry: Nanos::ZERO,
             losing: None,
+            activity: 0,
         }));
         let weak = Arc::downgrade(&state);
         spawn_named("tap", move || {
@@ -142,9 +167,13 @@ impl Tap {
         })
     }
 
-    /// Reports what the host has sent so far, without waiting for the thread of the tap.
-    pub fn flush(&self) {
-        self.0.lock().report();
+    /// Reports what the host has sent so far, without waiting for the thread of the tap. Returns `true` if the relay has
+    /// had packets since the last call, which may have woken a program.
+    pub fn flush(&self) -> bool {
+        let mut state = self.0.lock();
+        let activity = state.reader.ask_relay(Order::Nothing).activity;
+        state.report();
+        std::mem::replace(&mut state.activity, activity) != activity
     }
 
     /// Returns a handle for another thread.
@@ -175,6 +204,22 @@ impl TapHandle {
         let caught = &state.reader.listener.findings.caught;
         let wanted = wanted.filter(|(fault, _)| caught.get(fault).is_none_or(|catch| !catch.is_accepted));
         state.reader.catch(packet, wanted)
+    }
+
+    /// Lets the relay pass on what it holds, and then hold this.
+    pub(crate) fn set_hold(&self, hold: Option<Hold>) {
+        self.lock().reader.ask_relay(Order::Hold(hold));
+    }
+
+    /// Returns a connection of which the relay holds a stream.
+    pub(in crate::network) fn holder(&self) -> Option<Ends> {
+        self.lock().reader.ask_relay(Order::Nothing).holder
+    }
+
+    /// Reports that a fault holds the watches of this server.
+    pub(crate) fn announce_watches(&self, fault: u32, server: SocketAddr) {
+        let step = steps::of_watches(fault, monotonic_raw_now());
+        self.lock().reader.listener.findings.announce_step(server, step);
     }
 
     /// Sets the fault that loses the next answer of the stand-in to the write of a job.

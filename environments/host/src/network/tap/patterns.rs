@@ -91,7 +91,7 @@ impl Patterns {
 
     /// Returns one write for each distinct match, without outcome and times.
     pub(super) fn writes_of(&self, request: &Request) -> Vec<Matched> {
-        if self.is_survey() && can_be_work(request) {
+        if self.is_survey() && request.can_be_work() {
             let line = request.line.chars().take(MAX_SAMPLE_CHARACTERS).collect();
             return vec![Matched {
                 write: write(request, (0, [None, Some(line), None])),
@@ -193,15 +193,6 @@ fn write(request: &Request, (pattern, [key, job, token]): Match) -> WriteEvent {
         fault: None,
         unacknowledged: false,
     }
-}
-
-/// A `GET` can trigger work, and so can the `SELECT` of a function.
-fn can_be_work(request: &Request) -> bool {
-    let calls_function = || {
-        let line = request.line.to_ascii_lowercase();
-        line.starts_with("select ") && line.contains('(') && !line.contains(" from ")
-    };
-    !request.read_only || request.protocol == Protocol::Http || calls_function()
 }
 
 /// A long value becomes its hash. Its start alone could make two jobs equal, or show a part of a secret.

@@ -1,10 +1,12 @@
-//! Assigns the packets of a host to its connections, and bounds their memory. It has no socket and no clock.
+//! Assigns the packets of a host to its connections, and bounds their memory. It has no clock.
 use super::capture::Packet;
 use super::conversation::{Conversation, Listener};
 use super::findings::Findings;
 use super::flow::Flow;
 use super::patterns::Patterns;
+use super::relay::{Ends, News, Order, Relay};
 use super::segment::Segment;
+use super::transcript::Transcripts;
 use splitbrain_core::Nanos;
 use splitbrain_core::steps::RequestInterception;
 use std::collections::{BTreeMap, VecDeque};
@@ -20,10 +22,12 @@ const REMEMBERED_ARRIVALS: usize = 64;
 
 pub(super) struct Reader {
     /// The connections by their local port and their server.
-    flows: BTreeMap<(u16, SocketAddr), Flow>,
+    flows: BTreeMap<Ends, Flow>,
     /// The senders and numbers of the latest openings that came from outside. The host may forward them.
     arrivals: VecDeque<(SocketAddr, u32)>,
     unchecked_bytes: usize,
+    pub relay: Option<Relay>,
+    transcripts: Transcripts,
     pub listener: Listener,
 }
 
@@ -34,6 +38,8 @@ impl Reader {
             flows: BTreeMap::new(),
             arrivals: VecDeque::new(),
             unchecked_bytes: 0,
+            relay: None,
+            transcripts: Transcripts::default(),
             listener: Listener { patterns, findings },
         }
     }
@@ -43,6 +49,16 @@ impl Reader {
         self.flows
             .entry((port, server))
             .or_insert_with(|| Flow::new(server, None, now));
+    }
+
+    /// Takes the plain bytes from the relay, and returns its other news.
+    pub fn ask_relay(&mut self, order: Order) -> News {
+        let mut news = self.relay.as_ref().map(|relay| relay.ask(order)).unwrap_or_default();
+        self.listener.findings.lost_packets += news.lost;
+        for (ends, piece) in news.pieces.drain(..) {
+            self.transcripts.add(ends, piece);
+        }
+        news
     }
 
     pub fn read(&mut self, packet: Packet) {
@@ -72,9 +88,17 @@ impl Reader {
             true => (segment.from.port(), segment.to),
             false => (segment.to.port(), segment.from),
         };
+        if !segment.payload.is_empty() || self.transcripts.has(key) {
+            self.ask_relay(Order::Nothing);
+        }
         let flow = self.flows.get_mut(&key).filter(|flow| !flow.is_done() && is_intact())?;
         flow.conversation().into_iter().for_each(Conversation::begin_packet);
-        flow.read(&packet, &segment, &mut self.listener);
+        flow.read(
+            &packet,
+            &segment,
+            self.transcripts.of(key, flow.start),
+            &mut self.listener,
+        );
         Some((flow.conversation()?, &mut self.listener.findings))
     }
 
@@ -130,5 +154,7 @@ impl Reader {
         self.flows
             .values_mut()
             .for_each(|flow| flow.expire(now, &mut self.listener));
+        self.transcripts
+            .sweep(|ends| self.flows.get(&ends).is_some_and(|flow| !flow.is_done()));
     }
 }

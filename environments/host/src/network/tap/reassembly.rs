@@ -57,8 +57,13 @@ impl Reassembly {
         }
     }
 
+    /// Returns the number of bytes before the first gap.
+    pub(super) fn length(&self) -> i64 {
+        self.length
+    }
+
     /// Sequence numbers wrap around, so the offset nearest to the end of the stream counts.
-    fn offset(&self, number: u32) -> i64 {
+    pub(super) fn offset(&self, number: u32) -> i64 {
         let next = self.start.wrapping_add(self.length as u32);
         self.length + i64::from(number.wrapping_sub(next).cast_signed())
     }

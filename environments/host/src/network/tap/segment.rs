@@ -7,7 +7,9 @@ pub(super) const FIN: u8 = 1;
 pub(super) const SYN: u8 = 2;
 pub(super) const RST: u8 = 4;
 pub(super) const ACK: u8 = 16;
+pub(super) const PUSH: u8 = 8;
 const TCP: u8 = 6;
+const TIMESTAMPS: u8 = 8;
 
 /// A TCP segment.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +24,7 @@ pub struct Segment<'a> {
     pub acknowledged: Option<u32>,
     /// The data.
     pub payload: &'a [u8],
-    flags: u8,
+    pub(super) flags: u8,
     addresses: &'a [u8],
     tcp: &'a [u8],
 }
@@ -78,6 +80,53 @@ impl<'a> Segment<'a> {
     pub(super) fn is_intact(&self) -> bool {
         let total = sum(self.addresses) + u64::from(TCP) + self.tcp.len() as u64 + sum(self.tcp);
         total.is_multiple_of(0xffff)
+    }
+
+    /// Returns the headers of an IPv4 packet with this segment. They keep only the option with the timestamps.
+    pub(super) fn headers(&self) -> Headers {
+        let mut options = self
+            .tcp
+            .get(20..self.tcp.len() - self.payload.len())
+            .unwrap_or_default();
+        let mut kept = Vec::new();
+        while let [kind @ 1..=u8::MAX, rest @ ..] = options {
+            let length = if *kind == 1 {
+                1
+            } else {
+                rest.first().map_or(1, |length| usize::from(*length).max(2))
+            };
+            match options.split_off(..length) {
+                Some(option @ [TIMESTAMPS, 10, ..]) => kept = [&[1, 1], option].concat(),
+                Some(_) => {}
+                None => break,
+            }
+        }
+        // The packet must not be split, and may pass 64 routers.
+        let ip = [0x45, 0, 0, 0, 0, 0, 0x40, 0, 64, TCP, 0, 0];
+        let mut bytes = [&ip, self.addresses, &self.tcp[..20], &kept].concat();
+        bytes[32] = ((20 + kept.len() as u8) / 4) << 4;
+        Headers(bytes)
+    }
+}
+
+/// The headers of IPv4 and TCP for further packets of one direction.
+pub(super) struct Headers(Vec<u8>);
+
+impl Headers {
+    pub fn packet(&self, start: u32, acknowledged: u32, flags: u8, payload: &[u8]) -> Vec<u8> {
+        let checksum = |total: u64| (!((total % 0xffff) as u16)).to_be_bytes();
+        let mut packet = [&self.0, payload].concat();
+        let length = packet.len() as u16;
+        packet[2..4].copy_from_slice(&length.to_be_bytes());
+        packet[24..28].copy_from_slice(&start.to_be_bytes());
+        packet[28..32].copy_from_slice(&acknowledged.to_be_bytes());
+        packet[33] = flags;
+        packet[36..38].fill(0);
+        let of_tcp = checksum(sum(&packet[12..]) + u64::from(TCP) + u64::from(length - 20));
+        let of_ip = checksum(sum(&packet[..20]));
+        packet[36..38].copy_from_slice(&of_tcp);
+        packet[10..12].copy_from_slice(&of_ip);
+        packet
     }
 }
 

@@ -1,7 +1,7 @@
 //! Turns the requests of one connection into steps.
 use super::findings::Findings;
 use splitbrain_core::Nanos;
-use splitbrain_core::steps::{Disturbance, StepEvent};
+use splitbrain_core::steps::{Disturbance, StepEvent, WATCH};
 use splitbrain_core::writes::WriteOutcome;
 use splitbrain_wire::{Outcome, Protocol, Request, Settled};
 use std::collections::BTreeMap;
@@ -18,6 +18,22 @@ pub(super) struct Steps {
     completed: Vec<u64>,
     /// The last change of the open transaction. It gives the commit its name.
     uncommitted: Option<(String, bool)>,
+}
+
+/// Returns the step that stands for all watches of a host.
+pub(super) fn of_watches(fault: u32, now: Nanos) -> StepEvent {
+    StepEvent {
+        step: WATCH.into(),
+        protocol: Protocol::Http,
+        to: None,
+        outcome: WriteOutcome::Ok,
+        reads: true,
+        is_work: false,
+        in_transaction: false,
+        sent: now,
+        ended: now,
+        fault: Some(fault),
+    }
 }
 
 impl Steps {

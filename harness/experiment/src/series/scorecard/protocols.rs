@@ -1,16 +1,24 @@
-//! Drops the rows that forge answers of a protocol which the program does not use.
+//! Drops the rows that forge answers of a protocol which the program does not use, or hold watches that it lacks.
 use super::Card;
 use splitbrain_analysis::steps::Learned;
 use splitbrain_core::Plan;
+use splitbrain_core::steps::WATCH;
 use splitbrain_core::writes::WriteProtocol;
 
-/// Returns the protocols of which the first fault of `plan` needs one, and their names.
-fn needed_protocols(plan: &Plan) -> Option<(&'static [WriteProtocol], &'static str)> {
-    let requests = plan.script.first()?.failing_requests()?;
-    Some(match requests.answer.http_status() {
+/// Returns what the first fault of `plan` needs, unless the requests of the program have it.
+fn lack(plan: &Plan, requests: &Learned) -> Option<&'static str> {
+    let fault = plan.script.first()?;
+    if fault.step_fault().is_some_and(|fault| fault.step == WATCH) {
+        return (!requests.has_watches).then_some("watches");
+    }
+    let (needed, names): (&[WriteProtocol], _) = match fault.failing_requests()?.answer.http_status() {
         Some(_) => (&[WriteProtocol::Http], "HTTP/1"),
         None => (&[WriteProtocol::Redis, WriteProtocol::Postgres], "Redis or PostgreSQL"),
-    })
+    };
+    needed
+        .iter()
+        .all(|protocol| !requests.protocols.contains(protocol))
+        .then_some(names)
 }
 
 impl Card<'_> {
@@ -26,10 +34,7 @@ impl Card<'_> {
         }
         self.waiting.retain(|(index, plan)| {
             let entry = &mut self.entries[*index];
-            let is_unused = |(needed, _): &(&[WriteProtocol], &str)| {
-                needed.iter().all(|protocol| !fault_free.protocols.contains(protocol))
-            };
-            let Some((_, names)) = needed_protocols(plan).filter(is_unused).filter(|_| entry.row.runs == 0) else {
+            let Some(names) = lack(plan, fault_free).filter(|_| entry.row.runs == 0) else {
                 return true;
             };
             entry.case = None;

@@ -11,6 +11,7 @@ use crate::definitions::probe::{self, DATABASE};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::compose::REDIS_PASSWORD_VARIABLE;
+use splitbrain_core::deploy::Tls;
 use splitbrain_core::witness::LockServer;
 use splitbrain_core::{Name, Nanos};
 use splitbrain_drivers::{Revocation, Witness};
@@ -24,8 +25,9 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{sleep, timeout};
 
 /// Kind, usual port, and the scheme of the address.
-const SERVERS: [(LockServer, u16, &str); 8] = [
+const SERVERS: [(LockServer, u16, &str); 9] = [
     (LockServer::Redis, 6379, "redis"),
+    (LockServer::Redis, 6380, "redis"),
     (LockServer::Postgres, 5432, "postgres"),
     (LockServer::MySql, 3306, "mysql"),
     (LockServer::Kubernetes, 6443, "https"),
@@ -99,6 +101,15 @@ async fn await_server(settings: &WitnessSettings, own: IpAddr) -> (LockServer, I
     }
 }
 
+/// Returns the address with TLS. The clients of PostgreSQL and MySQL choose it by themselves.
+fn with_tls(url: &str) -> Option<String> {
+    match url.split_once("://")? {
+        (scheme @ ("redis" | "http"), rest) => Some(format!("{scheme}s://{rest}")),
+        ("mongodb", rest) if !rest.contains('/') => Some(format!("{url}/?tls=true")),
+        _ => None,
+    }
+}
+
 fn host_finder(
     settings: &WitnessSettings,
     server: LockServer,
@@ -137,6 +148,9 @@ pub(super) async fn run(
             .filter(|_| server == LockServer::Kubernetes);
         let token = api.map(|api| format!(":{}@", api.token));
         urls.push(format!("{scheme}://{}{{ip}}:{port}", token.unwrap_or_default()));
+    }
+    if settings.keys.url.is_none() && std::env::var_os(Tls::IDENTITIES_VARIABLE).is_some() {
+        urls.extend(urls.clone().iter().filter_map(|url| with_tls(url)));
     }
     // A witness that cannot read the variables must not end the run.
     let wait = Wait::new(observer.start_timeout.into());

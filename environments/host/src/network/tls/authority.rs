@@ -1,4 +1,5 @@
 //! The certificate authority of one run, and the server side of TLS.
+use super::pem::Pem;
 use openssl::asn1::Asn1Time;
 use openssl::bn::{BigNum, MsbOption};
 use openssl::ec::{EcGroup, EcKey};
@@ -12,18 +13,19 @@ use openssl::x509::extension::{
 use openssl::x509::{X509, X509Builder, X509Name};
 use serde::{Deserialize, Serialize};
 use std::io;
-use std::net::TcpStream;
+use std::net::{IpAddr, TcpStream};
 
-/// Both parts have the format PEM.
+/// A certificate authority.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Authority {
+pub struct Authority {
+    /// Its certificate, in the format PEM.
     pub certificate: String,
-    key: String,
+    key: Pem,
 }
 
 /// Accepts the connections to one name. It offers no HTTP/2.
 #[derive(Clone)]
-pub(super) struct Acceptor(SslAcceptor);
+pub struct Acceptor(SslAcceptor);
 
 /// Begins a certificate with a new key. It is valid at any time to which a run moves a clock.
 fn begin(subject: &str, issuer: Option<&X509>) -> io::Result<(X509Builder, PKey<Private>)> {
@@ -47,38 +49,66 @@ fn begin(subject: &str, issuer: Option<&X509>) -> io::Result<(X509Builder, PKey<
     Ok((builder, key))
 }
 
+fn text(pem: Vec<u8>) -> io::Result<String> {
+    String::from_utf8(pem).map_err(io::Error::other)
+}
+
 impl Authority {
+    /// Creates an authority with a new key.
     pub fn create() -> io::Result<Authority> {
         let (mut builder, key) = begin("Splitbrain authority of one run", None)?;
         builder.append_extension(BasicConstraints::new().critical().ca().pathlen(0).build()?)?;
         builder.append_extension(KeyUsage::new().critical().key_cert_sign().build()?)?;
         builder.sign(&key, MessageDigest::sha256())?;
-        let text = |pem| String::from_utf8(pem).map_err(io::Error::other);
         Ok(Authority {
             certificate: text(builder.build().to_pem()?)?,
-            key: text(key.private_key_to_pem_pkcs8()?)?,
+            key: Pem(text(key.private_key_to_pem_pkcs8()?)?),
         })
     }
 
-    /// Issues a certificate for `name`.
-    pub fn acceptor(&self, name: &str) -> io::Result<Acceptor> {
+    /// Issues a certificate for a server or a client with these names and addresses.
+    pub(super) fn issue(
+        &self,
+        subject: &str,
+        names: &[String],
+        addresses: &[IpAddr],
+    ) -> io::Result<(X509, PKey<Private>)> {
         let issuer = X509::from_pem(self.certificate.as_bytes())?;
-        let (mut builder, key) = begin("Splitbrain stand-in", Some(&issuer))?;
+        let (mut builder, key) = begin(subject, Some(&issuer))?;
         let context = builder.x509v3_context(Some(&issuer), None);
+        let mut alternatives = SubjectAlternativeName::new();
+        names.iter().for_each(|name| _ = alternatives.dns(name));
+        addresses
+            .iter()
+            .for_each(|address| _ = alternatives.ip(&address.to_string()));
         let extensions = [
-            SubjectAlternativeName::new().dns(name).build(&context)?,
             AuthorityKeyIdentifier::new().keyid(true).build(&context)?,
             KeyUsage::new().critical().digital_signature().build()?,
-            ExtendedKeyUsage::new().server_auth().build()?,
+            ExtendedKeyUsage::new().server_auth().client_auth().build()?,
         ];
-        extensions
-            .into_iter()
-            .try_for_each(|extension| builder.append_extension(extension))?;
-        let signer = PKey::private_key_from_pem(self.key.as_bytes())?;
+        let alternatives = (!names.is_empty()).then(|| alternatives.build(&context)).transpose()?;
+        let mut all = extensions.into_iter().chain(alternatives);
+        all.try_for_each(|extension| builder.append_extension(extension))?;
+        let signer = PKey::private_key_from_pem(self.key.0.as_bytes())?;
         builder.sign(&signer, MessageDigest::sha256())?;
+        Ok((builder.build(), key))
+    }
+
+    /// Issues a certificate with these names and addresses. Returns it and its key in the format PEM.
+    pub fn issue_pem(&self, subject: &str, names: &[String], addresses: &[IpAddr]) -> io::Result<(String, Pem)> {
+        let (certificate, key) = self.issue(subject, names, addresses)?;
+        Ok((
+            text(certificate.to_pem()?)?,
+            Pem(text(key.private_key_to_pem_pkcs8()?)?),
+        ))
+    }
+
+    /// Returns a server with a certificate for `name`.
+    pub fn acceptor(&self, name: &str) -> io::Result<Acceptor> {
+        let (certificate, key) = self.issue("Splitbrain stand-in", &[name.into()], &[])?;
         let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls())?;
         acceptor.set_private_key(&key)?;
-        acceptor.set_certificate(&builder.build())?;
+        acceptor.set_certificate(&certificate)?;
         Ok(Acceptor(acceptor.build()))
     }
 }
@@ -99,7 +129,7 @@ impl Acceptor {
 }
 
 /// Converts certificates to a key store of Java in the format JKS, which Java also reads without its password.
-pub(super) fn java_store(pem: &[u8]) -> io::Result<Vec<u8>> {
+pub fn java_store(pem: &[u8]) -> io::Result<Vec<u8>> {
     const TRUSTED_CERTIFICATE: u32 = 2;
     let certificates = X509::stack_from_pem(pem)?;
     let mut store = [0xfeed_feed, 2, certificates.len() as u32]

@@ -1,0 +1,56 @@
+//! What the relay and the tap tell each other.
+use crate::network::tls::Pem;
+use serde::{Deserialize, Serialize};
+use splitbrain_wire::Hold;
+use std::net::{IpAddr, SocketAddr};
+
+/// What the relay of a host does. The settings have private keys, so they must not be stored.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Settings {
+    /// The keys of servers and clients.
+    pub keys: Vec<Pem>,
+    /// The hosts of the run. Without any, these are the neighbours in the networks of this host.
+    pub peers: Vec<IpAddr>,
+    /// Whether a fault of the run may hold a single stream.
+    pub holds_streams: bool,
+}
+
+impl Settings {
+    /// Returns `false` if a relay would change no connection.
+    pub fn is_needed(&self) -> bool {
+        self.holds_streams || !self.keys.is_empty()
+    }
+}
+
+/// The port of a client, and its server.
+pub(in crate::network) type Ends = (u16, SocketAddr);
+
+/// Each order also asks for the [`News`].
+#[derive(Serialize, Deserialize)]
+pub(in crate::network::tap) enum Order {
+    Nothing,
+    /// Lets go what is held, and then holds this.
+    Hold(Option<Hold>),
+}
+
+/// What has happened on one connection.
+#[derive(Serialize, Deserialize)]
+pub(in crate::network::tap) enum Piece {
+    /// The client began with this sequence number, and so many bytes of each direction have passed unchanged.
+    Begun(u32, [i64; 2]),
+    /// The content of one direction, up to this length of its stream on the network.
+    Plain(usize, i64, Vec<u8>),
+    /// The relay could not open the connection after all.
+    Unread,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(in crate::network::tap) struct News {
+    pub pieces: Vec<(Ends, Piece)>,
+    /// Number of the pieces for which there was no room.
+    pub lost: u64,
+    /// Changes whenever the relay has worked.
+    pub activity: u64,
+    /// A connection in which something is held.
+    pub holder: Option<Ends>,
+}
