@@ -21,6 +21,8 @@ const MEMORY: u64 = 3600 * 1000;
 const MAX_REMEMBERED: u32 = 1 << 17;
 /// Priority of the chains. They precede the address translation, with which Docker redirects DNS queries.
 const PRIORITY: i32 = -300;
+/// The incoming chains follow the table `mangle`, whose queue delays packets as a part of the network.
+const INCOMING_PRIORITY: i32 = -130;
 
 const SUBSYSTEM: u16 = 10;
 const FAMILY_INET: [u8; 4] = [1, 0, 0, 0];
@@ -54,6 +56,14 @@ pub enum Direction {
 }
 
 impl Direction {
+    fn priority(self) -> i32 {
+        if self == Direction::In {
+            INCOMING_PRIORITY
+        } else {
+            PRIORITY
+        }
+    }
+
     fn chain(self) -> &'static [u8] {
         match self {
             Direction::In => b"in\0",
@@ -158,6 +168,10 @@ impl Rule {
 
     pub fn except_resets(self) -> Rule {
         self.tcp_flag(RST, false)
+    }
+
+    pub fn except_openings(self) -> Rule {
+        self.tcp_flag(SYN, false)
     }
 
     /// Excludes the packets that this host has sent to itself. The loopback interface always has the index 1.
@@ -299,7 +313,8 @@ impl Diversions {
             (Direction::In, libc::NF_INET_LOCAL_IN),
             (Direction::Out, libc::NF_INET_LOCAL_OUT),
         ];
-        let chains = hooks.map(|(direction, hook)| chain_creation(RELAY, direction, hook, PRIORITY - 50, b"filter\0"));
+        let chains = hooks
+            .map(|(direction, hook)| chain_creation(RELAY, direction, hook, direction.priority() - 10, b"filter\0"));
         Diversions::with(RELAY, &chains, rules)
     }
 
@@ -320,7 +335,8 @@ impl Table {
     pub fn create() -> io::Result<Table> {
         const TIMEOUT_AND_DYNAMIC: u32 = 0x30;
         const UPDATE: u32 = 1;
-        let chain = |direction, hook| chain_creation(TABLE, direction, hook, PRIORITY, b"filter\0");
+        let chain =
+            |direction: Direction, hook| chain_creation(TABLE, direction, hook, direction.priority(), b"filter\0");
         let set: [Attribute; 7] = [
             (1, TABLE),
             (2, OPENED_SET),

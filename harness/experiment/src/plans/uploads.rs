@@ -8,17 +8,20 @@ use crate::plans::text_file::expand_home;
 use splitbrain_core::deploy::{Deploy, DeployedProgram};
 use splitbrain_core::{HostRole, HostSpec};
 use splitbrain_host::backend::{HostBackend, HostFile};
-use splitbrain_runner::run_store::RunDir;
+use splitbrain_runner::run_store::{HOSTS_FOLDER, RunDir};
 use splitbrain_systems::custom::MANIFESTS_FILE;
 use std::collections::BTreeSet;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+use walkdir::{DirEntry, WalkDir};
 
 /// Folder for the copied files, in the folder of the run.
 const FOLDER: &str = "files";
 
 /// Ends of the names of binary files with private keys.
 const KEY_STORES: [&str; 6] = [".key", ".p12", ".pfx", ".pk8", ".jks", ".keystore"];
+
+const MAX_KEY_FILE: u64 = 64 << 10;
 
 /// Files to upload for a run. Each file is paired with a host role, and all hosts with that role receive the file.
 #[derive(Debug, Default)]
@@ -131,6 +134,22 @@ fn absolute(path: &str) -> Result<String, Error> {
     let found = Path::new(path).metadata().and_then(|_| std::path::absolute(path));
     let found = found.map_err(|error| Error::usage_error(format!("failed to read {path}: {error}")))?;
     Ok(found.display().to_string())
+}
+
+/// Removes the private keys from the disks of the hosts, which the folder of a run may keep.
+pub fn remove_keys(dir: &RunDir) {
+    let entries = WalkDir::new(dir.file_path(HOSTS_FOLDER)).into_iter().flatten();
+    let is_small = |entry: &DirEntry| {
+        entry
+            .metadata()
+            .is_ok_and(|about| about.is_file() && about.len() <= MAX_KEY_FILE)
+    };
+    for entry in entries.filter(is_small) {
+        let file = entry.path().to_str().and_then(|path| read(path).ok());
+        if file.is_some_and(|file| has_private_key(&file)) {
+            let _ = std::fs::remove_file(entry.path());
+        }
+    }
 }
 
 fn has_private_key(file: &HostFile) -> bool {

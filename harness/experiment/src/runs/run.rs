@@ -322,6 +322,7 @@ impl Experiment<'_> {
             },
         };
         let ended = recording.record(world, &mut nemesis, recorder);
+        crate::plans::uploads::remove_keys(dir);
         let script = PlanSecrets::of(&plan).mask_all(&nemesis.into_script());
         let ended = match (ended, write_schedule(dir, &header, script)) {
             (RunOutcome::Failed(why), _) | (_, Err(why)) => RunOutcome::Failed(why),

@@ -60,13 +60,13 @@ impl Machine {
         raw.set_mark(ADDED_MARK)?;
         raw.set_nonblocking(true)?;
         raw.set_send_buffer_size(8 << 20)?;
-        let rule = |direction, queue: &NetfilterQueue| {
-            let rule = Rule::new(direction).between_hosts(ADDED_MARK);
-            rule.protocol(true, TCP).enqueue(queue.queue_number())
-        };
+        let [outgoing, incoming] = [nftables::Direction::Out, nftables::Direction::In]
+            .map(|direction| Rule::new(direction).between_hosts(ADDED_MARK).protocol(true, TCP));
+        // A proxy on this host accepts a connection over loopback. The relay then takes that of the proxy instead.
         let rules = [
-            rule(nftables::Direction::Out, &queues[0]),
-            rule(nftables::Direction::In, &queues[1]),
+            outgoing.enqueue(queues[0].queue_number()),
+            incoming.clone().except_loopback().enqueue(queues[1].queue_number()),
+            incoming.except_openings().enqueue(queues[1].queue_number()),
         ];
         let keys = Keys::new(&settings.keys);
         let mut switchboard = Switchboard::default();
@@ -150,13 +150,15 @@ impl Machine {
                     _ = self.queues[direction as usize].send_verdict(id, &PacketVerdict::Accept)
                 }
                 Task::Probe(target) => _ = self.probes.0.send(target),
+                // Linux lets no verdict change a packet in a user namespace.
                 Task::Send(direction, id, packets) => {
-                    let mut packets = packets.iter();
                     if let Some(id) = id {
-                        let first = packets.next().map(|packet| PacketVerdict::AcceptModified(packet));
-                        let _ = self.queues[direction as usize].send_verdict(id, &first.unwrap_or(PacketVerdict::Drop));
+                        let _ = self.queues[direction as usize].send_verdict(id, &PacketVerdict::Drop);
                     }
-                    for (packet, segment) in packets.filter_map(|packet| Some((packet, Segment::parse(packet)?))) {
+                    for (packet, segment) in packets
+                        .iter()
+                        .filter_map(|packet| Some((packet, Segment::parse(packet)?)))
+                    {
                         let _ = self.raw.send_to(packet, &SocketAddr::new(segment.to.ip(), 0).into());
                     }
                 }

@@ -34,6 +34,8 @@ pub(super) enum Task {
 struct Undecided {
     lanes: [Lane; 2],
     bytes: [Vec<u8>; 2],
+    /// Whether another host has accepted it.
+    is_accepted: bool,
     /// Number of the client's bytes that have passed.
     passed: usize,
     /// The packets with its later bytes.
@@ -119,6 +121,7 @@ impl Switchboard {
         let stage = Stage::Undecided(Box::new(Undecided {
             lanes: [Lane::new(origin), Lane::new(0)],
             bytes: Default::default(),
+            is_accepted: false,
             passed: 0,
             queued: Vec::new(),
         }));
@@ -150,6 +153,7 @@ impl Switchboard {
             _ if !segment.is_intact() => self.tasks.push(Task::Send(direction, Some(id), Vec::new())),
             Stage::Undecided(own) if segment.is_first() && direction == ToClient && own.bytes[0].is_empty() => {
                 own.lanes[1] = Lane::new(segment.start);
+                own.is_accepted = true;
                 self.tasks.push(accept);
             }
             _ if segment.is_first() => self.tasks.push(accept),
@@ -220,7 +224,7 @@ impl Switchboard {
         };
         let sent = &own.bytes[0];
         let stays = match Opening::of(sent) {
-            _ if own.bytes[1].len() > MAX_GREETING => false,
+            _ if !own.is_accepted || own.bytes[1].len() > MAX_GREETING => false,
             Opening::Plain if self.holds_streams && sent.starts_with(PREFACE) => return self.take_over(ends, None),
             Opening::Undecided => true,
             Opening::Incomplete if self.has_keys => return,
@@ -260,6 +264,7 @@ impl Switchboard {
             bytes: [sent, greeting],
             passed,
             queued,
+            ..
         } = *own;
         let mut holder = self.holds_streams.then(Holder::default);
         lanes[0].begin(&sent[..passed]);
