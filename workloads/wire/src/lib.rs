@@ -37,6 +37,6 @@ mod zookeeper;
 pub use batch::Batch;
 pub use connection::Connection;
 pub use event::{Direction, Event, Outcome, Protocol, Request, Settled, Snapshot, Unreadable};
-pub use http2::{Hold, Holder, PREFACE};
+pub use http2::{Hold, Holder, PREFACE, Passed};
 pub use mail::mail_line;
 pub use sql::is_one_query;

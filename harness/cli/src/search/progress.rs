@@ -137,10 +137,13 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
             }
         }
         Progress::ScorecardStarted { runs, time, skips, .. } => {
-            let time = scorecard::rough_time(time.into());
-            let skipping = if skips { ", skipping idle time" } else { "" };
+            // With jumps, the time depends on the program, and on how many steps it has.
+            let time = match skips {
+                true => "skips idle time".into(),
+                false => format!("takes about {}", scorecard::rough_time(time.into())),
+            };
             let runs = plural(runs as u64, "scenario", "scenarios");
-            line.print_permanent_line(&format!("the scorecard runs {runs}, and takes about {time}{skipping}"));
+            line.print_permanent_line(&format!("the scorecard runs {runs}, and {time}"));
         }
         Progress::Unconfirmed {
             scenario,

@@ -9,6 +9,8 @@ use splitbrain_core::steps::WATCH;
 const LEASES: &str = "/apis/coordination.k8s.io/";
 /// Object of the steps of a Lease.
 pub const LEASE: &str = "Lease";
+/// Stands for the lists of the kinds of objects.
+const DISCOVERY: &str = "discovery";
 const PROTOBUF: &[u8] = b"k8s\0";
 /// The names of the fields of `ObjectMeta` that a pattern is likely to need.
 const METADATA: [(&str, &str); 7] = [
@@ -45,6 +47,8 @@ impl Operation {
         let is_version = |part: &str| matches!(part.as_bytes(), [b'v', b'1'..=b'9', ..]);
         let rest = match &parts[..] {
             ["api", "v1", rest @ ..] if is_watch || rest.first() == Some(&"namespaces") => rest,
+            ["api"] if query.starts_with("timeout=") => &[DISCOVERY][..],
+            ["apis"] | ["apis", _, _] if method == "GET" => &[DISCOVERY][..],
             ["apis", _, version, rest @ ..] if is_version(version) => rest,
             _ => return None,
         };

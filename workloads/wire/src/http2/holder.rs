@@ -35,9 +35,18 @@ pub struct Holder {
     is_watching: bool,
 }
 
+/// What a [`Holder`] has made of its input.
+#[derive(Default)]
+pub struct Passed {
+    /// The bytes that go on to the server and to the client.
+    pub output: [Vec<u8>; 2],
+    /// In HTTP/2, all new frames of the server, also the held ones, with the numbers that the client uses.
+    pub answers: Option<Vec<u8>>,
+}
+
 impl Holder {
-    /// Takes the next bytes for the server and for the client, and returns those that go on. Without `hold`, all do.
-    pub fn pass(&mut self, input: [&[u8]; 2], hold: Option<&Hold>) -> [Vec<u8>; 2] {
+    /// Takes the next bytes for the server and for the client. Without `hold`, all go on.
+    pub fn pass(&mut self, input: [&[u8]; 2], hold: Option<&Hold>) -> Passed {
         for (waiting, bytes) in self.waiting.iter_mut().zip(input) {
             waiting.extend(bytes);
         }
@@ -58,7 +67,10 @@ impl Holder {
         }
         let is_held = self.is_watching && hold == Some(&Hold::Watches) && answers.len() < MAX_MESSAGE;
         let answers = if is_held { Vec::new() } else { std::mem::take(answers) };
-        [std::mem::take(requests), answers]
+        Passed {
+            output: [std::mem::take(requests), answers],
+            answers: None,
+        }
     }
 
     /// Whether the connection has what `hold` asks for.
@@ -147,7 +159,8 @@ impl Default for Multiplexer {
 }
 
 impl Multiplexer {
-    fn pass(&mut self, mut input: [Vec<u8>; 2], hold: Option<&Hold>) -> [Vec<u8>; 2] {
+    fn pass(&mut self, mut input: [Vec<u8>; 2], hold: Option<&Hold>) -> Passed {
+        let mut answers = Vec::new();
         let mut output = [Vec::new(), Vec::new()];
         output[0].extend(input[0].drain(..self.preface.min(input[0].len())));
         self.preface -= output[0].len();
@@ -165,7 +178,11 @@ impl Multiplexer {
                 Ok(length)
             });
             let had_caught = self.caught.is_some();
-            for frame in frames {
+            for mut frame in frames {
+                if direction == ToClient {
+                    frame.stream = self.numbers.of_client(frame.stream);
+                    frame.write(&mut answers);
+                }
                 self.add(direction, frame, hold);
             }
             for frame in std::mem::take(&mut self.waiting[side]) {
@@ -187,13 +204,14 @@ impl Multiplexer {
                 frame.write(&mut output[side]);
             }
         }
-        output
+        Passed {
+            output,
+            answers: Some(answers),
+        }
     }
 
-    fn add(&mut self, direction: Direction, mut frame: Frame, hold: Option<&Hold>) {
-        if direction == ToClient {
-            frame.stream = self.numbers.of_client(frame.stream);
-        } else if frame.kind == HEADERS && frame.stream > self.last_stream {
+    fn add(&mut self, direction: Direction, frame: Frame, hold: Option<&Hold>) {
+        if direction == ToServer && frame.kind == HEADERS && frame.stream > self.last_stream {
             self.last_stream = frame.stream;
             self.unopened.insert(frame.stream);
             let may_be_wanted = matches!(hold, Some(Hold::Request(_))) && self.caught.is_none();

@@ -118,13 +118,15 @@ fn a_held_request_arrives_after_a_later_one_and_gets_its_own_answer() {
         &reset,
     ]
     .concat();
-    let pass = |byte: &u8| std::mem::take(&mut holder.pass([&[*byte], &[]], Some(&hold))[0]);
+    let pass = |byte: &u8| std::mem::take(&mut holder.pass([&[*byte], &[]], Some(&hold)).output[0]);
     let early: Vec<_> = sent.iter().flat_map(pass).collect();
     assert_eq!(Talk::default().client(&early).lines(), ["PUT api/b 2"]);
-    let [late, _] = holder.pass([&[], &[]], None);
+    let [late, _] = holder.pass([&[], &[]], None).output;
     let at_server = Talk::default().client(early).client(&late);
     assert_eq!(at_server.lines(), ["PUT api/b 2", "PUT api/a 1"]);
-    let [_, answers] = holder.pass([&[], &answer(late[8], "409", "")], None);
+    let passed = holder.pass([&[], &answer(late[8], "409", "")], None);
+    let [_, answers] = passed.output;
+    assert_eq!(passed.answers.unwrap(), answers);
     let at_client = Talk::default()
         .client(&sent[..sent.len() - reset.len()])
         .server(answers);

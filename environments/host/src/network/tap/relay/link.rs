@@ -52,7 +52,7 @@ impl Link {
     }
 
     fn convert(&mut self, input: [Vec<u8>; 2], arrivals: [Option<Arrival>; 2], hold: Option<&Hold>) -> Passage {
-        let plain = match &mut self.tunnel {
+        let mut plain = match &mut self.tunnel {
             Some(tunnel) => tunnel.decrypt([&input[0], &input[1]]),
             None => input,
         };
@@ -60,6 +60,12 @@ impl Link {
             .holder
             .as_mut()
             .map(|holder| holder.pass([&plain[0], &plain[1]], hold));
+        let passed = passed.map(|passed| {
+            if let Some(answers) = passed.answers {
+                plain[1] = answers;
+            }
+            passed.output
+        });
         let passed = passed.as_ref().unwrap_or(&plain);
         let is_holding = |direction| self.holder.as_ref().is_some_and(|holder| holder.is_holding(direction));
         let mut may_end = [!is_holding(ToServer), !is_holding(ToClient)];

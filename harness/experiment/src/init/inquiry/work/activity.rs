@@ -18,6 +18,8 @@ const BURST: Nanos = Nanos::millis(1500);
 const STARTS: Nanos = Nanos::secs(12);
 
 pub static READS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^(select|get|head) "));
+static OF_KUBERNETES: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"^\w+ [^ /]+/apis?/\S+/namespaces/").expect("the pattern is valid"));
 /// Requests with which the lock servers keep a lock or a session.
 static UPKEEP: LazyLock<Regex> = LazyLock::new(|| {
     regex(concat!(
@@ -101,6 +103,8 @@ impl<'a> Activity<'a> {
             values: Vec::new(),
             is_locking: match track.is_line {
                 true => words::is_claim(track.regex.as_str()),
+                // A controller with a Lease has no second lock, and each update of its objects is conditional.
+                false if !locks.is_empty() && OF_KUBERNETES.is_match(track.example()) => false,
                 false if is_contested || track.is_conditional() || UPKEEP.is_match(track.example()) => true,
                 false => locks.iter().any(|name| acts_on(track, name)),
             },
