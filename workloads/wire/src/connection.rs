@@ -124,6 +124,8 @@ fn recognise(direction: Direction, bytes: &[u8]) -> Result<Option<Protocol>> {
         _ if bytes.len() < 6 => return Ok(None),
         // Packet 0 is a greeting of version 10, or an error.
         (ToClient, [_, _, 0, 0, 10 | 0xff, ..]) => Protocol::MySql,
+        // A server with TLS answers the test of its port with an alert.
+        (ToClient, [0x15, 3, 1..=4, ..]) => return Ok(None),
         (ToServer, [0x16, 3, 1..=4, ..]) => return Err(Unreadable::Tls),
         // The major version is 3, or 1234 in the requests for encryption and cancellation.
         (ToServer, [0, 0, _, _, 0, 3, ..] | [0, 0, 0, _, 0x04, 0xd2, ..]) => Protocol::Postgres,

@@ -461,7 +461,7 @@ fn inside(pid: i32, tid: i32) -> Option<(u64, u64)> {
     Some((number()?, at))
 }
 
-fn thread_is_dead(pid: i32, tid: i32) -> bool {
+pub(super) fn thread_is_dead(pid: i32, tid: i32) -> bool {
     let stat = read_proc(format!("/proc/{pid}/task/{tid}/stat"));
     let state = |stat: String| stat.rsplit_once(')')?.1.trim_start().chars().next();
     stat.ok().and_then(state).is_none_or(|state| matches!(state, 'Z' | 'X'))

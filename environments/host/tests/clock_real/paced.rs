@@ -27,6 +27,7 @@ pub const ALL: &[Case] = &[
     ),
     ("files_have_the_time_of_the_run", files_have_the_time_of_the_run),
     ("a_gate_opens_only_for_its_pacer", a_gate_opens_only_for_its_pacer),
+    ("an_ended_process_is_no_obstacle", an_ended_process_is_no_obstacle),
     ("no_process_outlives_its_pacer", no_process_outlives_its_pacer),
 ];
 
@@ -281,6 +282,14 @@ fn a_gate_opens_only_for_its_pacer() {
         );
         assert_eq!(child.wait().unwrap().code(), Some(code));
     }
+}
+
+fn an_ended_process_is_no_obstacle() {
+    use nix::sys::wait::{Id, WaitPidFlag, waitid};
+    let (mut child, _) = start(None, &mut Command::new("true"));
+    waitid(Id::Pid(pid(&child)), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT).unwrap();
+    pacer().adopt(host(), pid(&child)).unwrap();
+    child.wait().unwrap();
 }
 
 fn no_process_outlives_its_pacer() {

@@ -66,7 +66,7 @@ fn words(ran: &Ran) -> String {
 }
 
 fn log_of_c1(bench: &Bench) -> String {
-    fs::read_to_string(bench.latest("p").join("logs/c1.log")).unwrap()
+    fs::read_to_string(bench.latest("p").join("logs/c1-candidate.log")).unwrap()
 }
 
 #[test]
@@ -104,7 +104,7 @@ for job in itertools.count(int(os.environ["SPLITBRAIN_HOST"][1:]) * 100_000):
         server.rpush("jobs", job)
         assert server.echo(value) == value
         open("sent", "w")
-        print("saw success")
+        print("saw success of", job)
     except redis.RedisError as error:
         print("saw", type(error).__name__, "Connection refused" in str(error))
     time.sleep(0.2)
@@ -117,7 +117,8 @@ for job in itertools.count(int(os.environ["SPLITBRAIN_HOST"][1:]) * 100_000):
     ] {
         for key in ["s1.key", "hidden"] {
             let plan = plan_with_redis(key, "").replace("'2s'", "'7s'");
-            let script = format!("[[script]]\ntarget = 's1'\nat = '1s'\nlasting = '3s'\nfault = '{fault}'");
+            let plan = plan.replace("writes = 'RPUSH jobs (?P<job>", "job = 'success of (?P<key>");
+            let script = format!("[[script]]\ntarget = 'host:s1'\nat = '1s'\nlasting = '3s'\nfault = '{fault}'");
             fs::write(bench.dir.path().join("plan.toml"), plan + &script).unwrap();
             bench.run("run plan.toml --seed 1 --speed auto");
             let log = log_of_c1(&bench);

@@ -38,6 +38,8 @@ pub(crate) const TICK_OPTION: (&str, &str) = (
 
 pub(crate) const CLIENT_PORT: u16 = 2181;
 const TLS_PORT: u16 = 2281;
+/// The parts of Netty that TLS needs, and that Debian's `zookeeper.jar` does not name.
+const TLS_JARS: [&str; 3] = ["codec", "resolver", "transport-native-unix-common"];
 const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const TICK: Nanos = Nanos::millis(200);
@@ -168,7 +170,9 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
     if let Ok(Some(entries)) = options::snapshot_interval(plan) {
         config += &format!("snapCount={entries}\n");
     }
+    let mut classpath = JARS.path(plan).to_string();
     if plan.deploy.tls.servers {
+        classpath.extend(TLS_JARS.map(|name| format!(":/usr/share/java/netty-{name}.jar")));
         let file = path_to_string(&site.host_locations[&name].dir.join(Tls::SERVER_FILE));
         config += &format!(
             "secureClientPort={TLS_PORT}\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
@@ -198,7 +202,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
         &log,
         "-Dorg.slf4j.simpleLogger.showThreadName=false",
         "-cp",
-        &JARS.path(plan),
+        &classpath,
         "org.apache.zookeeper.server.quorum.QuorumPeerMain",
         &zoo_cfg,
     ];

@@ -2,7 +2,6 @@
 
 use crate::line::name;
 use crate::protobuf;
-use crate::step::without_values;
 use serde_json::{Map, Value, json};
 use splitbrain_core::steps::WATCH;
 
@@ -59,12 +58,12 @@ impl Operation {
         let words: Vec<_> = [resource]
             .into_iter()
             .chain(part)
-            .map(|word| without_values(word))
+            .map(|word| name(word.as_bytes()))
             .collect();
         Some(Operation {
             method: name(method.as_bytes()).into(),
             resource: words.join("/"),
-            is_lease: path.starts_with(LEASES),
+            is_lease: path.starts_with(LEASES) && *resource == "leases",
             is_watch,
         })
     }

@@ -146,6 +146,7 @@ fn zlib(bytes: &[u8]) -> Vec<u8> {
 
 fn talks() -> Vec<Talk> {
     let others = vec![
+        Talk::default().server(b"\x15\x03\x03\0\x02\x02\x32").gives(""),
         Talk::default().client(b"\x16\x03\x01\x02\x00\x01").gives("Tls"),
         Talk::default()
             .client(b"\0\0\0\x2d\0\x12\0\0\0\0\0\0")

@@ -15,7 +15,7 @@ use super::{Answer, Conditions, Order, PaceOrder, PaceReport, files, redis, star
 use crate::clock::process::{ParameterWriter, TargetProcess};
 use crate::clock::regs::Regs;
 use crate::clock::skew_params::SkewParams;
-use crate::clock::trace::{TraceError, refused, request};
+use crate::clock::trace::{TraceError, refused, request, thread_is_dead};
 use crate::linux::activity::ThreadProbe;
 use crate::linux::tree::read_proc;
 use nix::errno::Errno;
@@ -169,8 +169,12 @@ impl Tracer {
         let mut processes = 0;
         match order {
             Order::Adopt(_, pid) if status_field(pid, "TracerPid:") == Some(std::process::id().to_string()) => {}
-            Order::Adopt(host, pid) => {
-                request(libc::PTRACE_SEIZE, pid, 0, OPTIONS).map_err(|e| refused(pid, e))?;
+            Order::Adopt(host, pid) => 'adoption: {
+                match request(libc::PTRACE_SEIZE, pid, 0, OPTIONS) {
+                    // A process that has just ended cannot be traced, and needs no clock.
+                    Err(_) if thread_is_dead(pid, pid) => break 'adoption,
+                    seized => seized.map_err(|e| refused(pid, e))?,
+                };
                 self.add_thread(pid, host);
                 let process = self.processes.get_mut(&pid).ok_or("its memory cannot be opened")?;
                 process.injected_calls.push(InjectedCall::InstallFilter);
