@@ -1,14 +1,13 @@
 //! Gives a run what it needs for TLS: certificates for its built-in servers, trust in them, and the keys of the plan.
 use super::start::RunStartInput;
 use crate::error::Error;
-use crate::plans::project_folder;
 use splitbrain_core::deploy::Tls;
 use splitbrain_core::{HostRole, Name, ProcessSpec};
 use splitbrain_host::backend::{HostBackend, HostFile};
 use splitbrain_host::isolation::Mount;
 use splitbrain_host::network::stand_in::{Trust, variables};
 use splitbrain_host::network::tls::{Authority, Credentials, identities};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The variables that name the authority for the clients of built-in servers, besides those of each stand-in.
 const AUTHORITY_VARIABLES: [&str; 2] = ["SPLITBRAIN_CA", "PGSSLROOTCERT"];
@@ -48,7 +47,8 @@ pub(super) fn credentials_of_plan(launch: &RunStartInput) -> Credentials {
     }
     let mounts = plan.hosts.mounts.iter().chain(&plan.docker.mounts);
     let mounted = mounts.filter_map(|text| Some(Mount::parse(text).ok()?.source));
-    for path in project_folder::entries(plan).into_iter().chain(mounted) {
+    let folders = plan.deploy.programs().flat_map(|program| &program.folder);
+    for path in folders.map(PathBuf::from).chain(mounted) {
         found.add_path(&path);
     }
     found

@@ -41,7 +41,8 @@ fn begin(subject: &str, issuer: Option<&X509>) -> io::Result<(X509Builder, PKey<
     builder.set_serial_number(&*serial.to_asn1_integer()?)?;
     builder.set_subject_name(&name)?;
     builder.set_issuer_name(issuer.map_or(&*name, |issuer| issuer.subject_name()))?;
-    builder.set_not_before(&*Asn1Time::from_unix(0)?)?;
+    // MongoDB takes the time 0 for an error.
+    builder.set_not_before(&*Asn1Time::from_unix(86_400)?)?;
     builder.set_not_after(&*Asn1Time::days_from_now(36_500)?)?;
     builder.set_pubkey(&key)?;
     let identifier = SubjectKeyIdentifier::new().build(&builder.x509v3_context(None, None))?;

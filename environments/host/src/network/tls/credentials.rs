@@ -4,11 +4,12 @@ use std::path::Path;
 use walkdir::WalkDir;
 
 const MAX_FILE_BYTES: u64 = 64 << 10;
-/// Most files that are read below one folder, and how deep they can lie.
-const MAX_FILES: usize = 2000;
+/// Most entries that are listed below one folder, and how deep they can lie.
+const MAX_ENTRIES: usize = 20_000;
 const MAX_DEPTH: usize = 5;
 /// The keys of a run must fit into one message to an agent.
 const MAX_KEY_BYTES: usize = 40 << 10;
+const EXTENSIONS: [&str; 5] = ["pem", "key", "crt", "cer", "cert"];
 /// The folders of installed packages have only the keys of their tests.
 const FOREIGN_FOLDERS: [&str; 5] = ["node_modules", "site-packages", "vendor", "target", "store"];
 
@@ -19,6 +20,13 @@ pub struct Credentials {
     pub keys: Vec<Pem>,
     /// The texts can have keys too.
     pub certificates: Vec<Pem>,
+}
+
+fn may_be_pem(file: &Path) -> bool {
+    let extension = file
+        .extension()
+        .map(|extension| extension.to_string_lossy().to_lowercase());
+    extension.is_none_or(|extension| EXTENSIONS.contains(&extension.as_str()))
 }
 
 impl Credentials {
@@ -45,7 +53,11 @@ impl Credentials {
             let about = path.metadata();
             about.is_ok_and(|about| about.is_file() && (1..=MAX_FILE_BYTES).contains(&about.len()))
         };
-        let mut files: Vec<_> = paths.take(MAX_FILES).filter(is_small).collect();
+        let mut files: Vec<_> = paths
+            .take(MAX_ENTRIES)
+            .filter(|file| file == path || may_be_pem(file))
+            .filter(is_small)
+            .collect();
         files.sort_by_key(|file| !file.to_string_lossy().contains("client"));
         for text in files.iter().filter_map(|file| std::fs::read_to_string(file).ok()) {
             self.add_text(&text);
