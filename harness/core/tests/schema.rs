@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-const PAGES: [&str; 6] = ["turns", "plan", "deploy", "clients", "definitions", "witness"];
+const PAGES: [&str; 7] = ["turns", "plan", "deploy", "tls", "clients", "definitions", "witness"];
 const MARKER: &str = "<!-- keys of ";
 /// Types whose keys the reference shows by examples, or in the row of their table.
 const WITHOUT_TABLE: [&str; 8] = [

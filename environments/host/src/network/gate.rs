@@ -114,7 +114,7 @@ impl Gate {
         Ok(Gate { queue_number, keeper })
     }
 
-    /// Returns the function that lets the relay hold a stream. The rules must exist by then, or the gate would not know.
+    /// Returns the function that lets the relay hold a stream. The rules must exist by then.
     pub fn arming(&self) -> impl FnOnce() + use<> {
         let keeper = self.keeper.clone();
         move || drop(keeper.lock().map(|mut keeper| keeper.arm()))
@@ -154,7 +154,7 @@ impl Gate {
     pub fn open(&self) -> io::Result<()> {
         let mut keeper = self.keeper()?;
         keeper.tap.set_losing(None);
-        keeper.tap.set_hold(None);
+        keeper.release_stream();
         match keeper.stage {
             Stage::HoldsRequest(ends) => keeper.deliver(ends)?,
             // The write has the mark of this fault, so its answer must not arrive.
@@ -181,8 +181,14 @@ impl Keeper {
         }
     }
 
+    fn release_stream(&self) {
+        if self.hold().is_some() {
+            self.tap.set_hold(None);
+        }
+    }
+
     fn arm(&mut self) {
-        if self.stage == Stage::Armed {
+        if self.stage == Stage::Armed && self.hold().is_some() {
             self.tap.set_hold(self.hold());
             self.catch_watches();
         }
@@ -228,9 +234,9 @@ impl Keeper {
     }
 
     fn spring(&mut self, ends: Ends) -> io::Result<()> {
-        let is_of_stream = self.tap.holder() == Some((ends.0.port(), ends.1));
+        let is_of_stream = self.hold().is_some() && self.tap.holder() == Some((ends.0.port(), ends.1));
         if !is_of_stream {
-            self.tap.set_hold(None);
+            self.release_stream();
         }
         self.stage = match self.interception.disturbance {
             Disturbance::LateRequest if is_of_stream => Stage::HoldsStream(ends.1),

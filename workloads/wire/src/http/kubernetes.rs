@@ -2,7 +2,7 @@
 
 use crate::line::name;
 use crate::protobuf;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use splitbrain_core::steps::WATCH;
 
 const LEASES: &str = "/apis/coordination.k8s.io/";
@@ -98,10 +98,7 @@ pub fn as_json(body: &[u8]) -> Option<Vec<u8>> {
     };
     if let Some(Value::Object(numbered)) = fields.remove("1") {
         let named = |(number, name): (&str, &str)| Some((name.to_string(), numbered.get(number)?.clone()));
-        fields.insert(
-            "metadata".into(),
-            Map::from_iter(METADATA.into_iter().filter_map(named)).into(),
-        );
+        fields.insert("metadata".into(), METADATA.into_iter().filter_map(named).collect());
     }
     fields.insert("kind".into(), json!(envelope["1"]["2"]));
     Some(Value::from(fields).to_string().into())

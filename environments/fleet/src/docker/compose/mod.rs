@@ -42,24 +42,8 @@ pub use project::Project;
 pub use running::RunningProject;
 pub use taps::Tapped;
 
-use anyhow::Result;
 use command::ComposeCommand;
-use splitbrain_core::compose::Compose;
-use splitbrain_core::environment;
-use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::doctor::Check;
-
-/// Starts a copy of the project, and an agent beside each container. `sidecars` selects the image of the agents.
-///
-/// # Errors
-/// Returns an error if the project does not become healthy. Everything that was created is then removed.
-pub fn start(
-    config: HostBackendConfig,
-    settings: &Compose,
-    sidecars: &environment::Docker,
-) -> Result<impl HostBackend + use<>> {
-    RunningProject::start(&config, settings, sidecars, &Tapped::default(), None, false)?.into_hosts(config)
-}
 
 /// Checks whether Docker Compose is installed.
 pub fn check_requirements() -> Check {

@@ -167,8 +167,8 @@ impl Tap {
         })
     }
 
-    /// Reports what the host has sent so far, without waiting for the thread of the tap. Returns `true` if the relay has
-    /// had packets since the last call, which may have woken a program.
+    /// Reports what the host has sent so far, without waiting for the thread of the tap. Returns `true` if the relay
+    /// has had packets since the last call, which may have woken a program.
     pub fn flush(&self) -> bool {
         let mut state = self.0.lock();
         let activity = state.reader.ask_relay(Order::Nothing).activity;

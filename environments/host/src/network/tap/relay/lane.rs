@@ -158,7 +158,7 @@ impl Lane {
             |offset: i64, flags: u8, data: &[u8]| headers.packet(self.number(offset), acknowledgement, flags, data);
         if let Some(reset) = arrival.filter(|arrival| arrival.is_reset()) {
             let own = packet(self.place_of(reset.from), reset.flags, &[]);
-            return Vec::from_iter(may_end.then_some(own));
+            return may_end.then_some(own).into_iter().collect();
         }
         let repeated = arrival.filter(|arrival| arrival.is_repeated);
         let (from, to) = repeated.map_or((self.sent, self.length()), |arrival| self.repetition(arrival));
