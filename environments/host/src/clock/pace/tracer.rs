@@ -176,7 +176,15 @@ impl Tracer {
                     seized => seized.map_err(|e| refused(pid, e))?,
                 };
                 self.add_thread(pid, host);
-                let process = self.processes.get_mut(&pid).ok_or("its memory cannot be opened")?;
+                if !self.processes.contains_key(&pid) {
+                    // It has started another program meanwhile.
+                    self.add_process(pid, host, false);
+                }
+                let process = match self.processes.get_mut(&pid) {
+                    // A process gives up its memory before it counts as dead.
+                    None if status_field(pid, "VmSize:").is_none() => break 'adoption,
+                    known => known.ok_or("its memory cannot be opened")?,
+                };
                 process.injected_calls.push(InjectedCall::InstallFilter);
                 request(libc::PTRACE_INTERRUPT, pid, 0, 0).map_err(|e| refused(pid, e))?;
                 self.await_injected_calls(pid)?;
