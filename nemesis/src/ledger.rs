@@ -7,6 +7,7 @@
 use splitbrain_core::event::{Body, Event, FaultStep, Kind};
 use splitbrain_core::impairment::Impairment;
 use splitbrain_core::script::{Condition, ScheduledFault};
+use splitbrain_core::steps::Disturbance;
 use splitbrain_core::{Action, FaultKind, Link, Name, Nanos, Proof};
 
 /// Shortest time for which a host runs with a damaged file. A server needs this time to read the file and to exit.
@@ -259,12 +260,20 @@ impl Ledger {
             return None;
         };
         let others: Vec<_> = hosts.iter().copied().filter(|other| *other != host).collect();
-        let parts = [others, vec![host]].into_iter().filter(|hosts| !hosts.is_empty());
+        // The others may have caught the same step. Only the healing loses an answer, so theirs is only late.
+        let mut spared = impairment.clone();
+        if let Impairment::Step(step) = &mut *spared
+            && step.disturbance == Disturbance::NoAnswer
+        {
+            step.disturbance = Disturbance::LateAnswer;
+        }
+        let parts = [(others, spared), (vec![host], impairment.clone())].into_iter();
         fault.effect.healing = parts
-            .map(|hosts| Action::Repair {
+            .filter(|(hosts, _)| !hosts.is_empty())
+            .map(|(hosts, impairment)| Action::Repair {
                 hosts,
                 fault: number,
-                impairment: impairment.clone(),
+                impairment,
             })
             .collect();
         fault.effect.targets = vec![host];

@@ -18,6 +18,7 @@ use splitbrain_core::Action;
 use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::environment::{ClockFaultScope, WriteBack};
 use splitbrain_core::impairment::{FaultCommands, Impairment};
+use splitbrain_core::steps::Disturbance;
 use splitbrain_core::{ClusterLayout, Disk, FaultBypass, FaultKind, Name, Proof, Skew, UnsyncedWrites};
 use std::collections::BTreeMap;
 use std::io;
@@ -50,14 +51,20 @@ pub enum HostCommand {
     Prepare(FaultKind),
     /// Inject an impairment. The fields are the id of the fault, the impairment, and the addresses of all hosts.
     Impair(u32, Box<Impairment>, BTreeMap<Name, IpAddr>),
-    /// Remove the impairment of the fault with this id.
-    Repair(u32),
+    /// Remove the impairment of the fault with this id. If the flag is set, an answer that it holds is lost.
+    Repair(u32, bool),
     /// Check that an injected fault is still in effect. The action must be a process, clock or disk fault, or an
     /// impairment.
     Verify(Action),
 }
 
 impl HostCommand {
+    /// Returns the command that ends an impairment.
+    pub fn repair(fault: u32, impairment: &Impairment) -> HostCommand {
+        let loses_answer = matches!(impairment, Impairment::Step(step) if step.disturbance == Disturbance::NoAnswer);
+        HostCommand::Repair(fault, loses_answer)
+    }
+
     /// Returns the command that injects an impairment on a host of `layout`.
     pub fn impair(fault: u32, impairment: &Impairment, layout: &ClusterLayout) -> HostCommand {
         let addresses = layout.host_locations.iter().map(|(name, place)| (*name, place.ip));
@@ -197,8 +204,11 @@ impl Executor {
             HostCommand::Resume | HostCommand::Signal(_, ProcessSignal::Continue) | HostCommand::Kill(_) => Some(false),
             _ => None,
         };
-        for impaired in hosts.iter().filter_map(|host| self.impaired.get(host)) {
+        for (_, impaired) in self.impaired.iter_mut().filter(|(host, _)| hosts.contains(host)) {
             is_paused.inspect(|is_paused| impaired.points.set_paused(*is_paused));
+            if let HostCommand::Kill(_) = command {
+                impaired.prepare_kill()?;
+            }
         }
         let members = &mut self.process_table;
         let bypassed = |kind| self.bypass == Some(FaultBypass(kind));
@@ -241,7 +251,9 @@ impl Executor {
                 };
                 self.on_impaired(hosts, |host, table| host.inject(table, &injection))
             }
-            HostCommand::Repair(fault) => self.on_impaired(hosts, |host, table| host.repair(table, fault)),
+            HostCommand::Repair(fault, loses_answer) => {
+                self.on_impaired(hosts, |host, table| host.repair(table, fault, loses_answer))
+            }
             HostCommand::Verify(Action::Impair { fault, .. }) => {
                 self.on_impaired(hosts, |host, table| host.verify(table, fault, timeout))
             }

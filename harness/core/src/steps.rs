@@ -164,6 +164,11 @@ impl StepEvent {
         self.step.split(' ').nth(1) == Some("of")
     }
 
+    /// Returns `true` for the call of a function that takes or releases a lock of a database. It looks like a read.
+    pub fn is_lock_call(&self) -> bool {
+        self.command() == "SELECT" && !self.step.contains(" FROM ") && self.object().to_lowercase().contains("lock")
+    }
+
     /// Returns `true` unless the request is a read, or was refused.
     pub fn may_change(&self) -> bool {
         !self.reads && self.outcome != WriteOutcome::Fail

@@ -80,6 +80,8 @@ pub struct Seen {
 pub struct Learned {
     /// What each step has shown in each situation.
     pub steps: BTreeMap<(Situation, String), Seen>,
+    /// The steps that were sent after the setup. No trial can reach the others, unless it starts with fresh data.
+    pub recurring: BTreeSet<String>,
     /// The servers whose connections were not read, with the reasons.
     pub unread: BTreeSet<String>,
     /// Describes the first of these connections that may have the requests of the lock, or else the first with TLS.
@@ -183,6 +185,33 @@ pub fn second_change(steps: &[StepEvent], near: Nanos) -> Option<&StepEvent> {
     (is_change(first) && is_change(second) && is_close).then_some(second)
 }
 
+/// Returns for each request of one host whether it comes after the end of a turn, or is this end.
+///
+/// Of the changes that recur on one object, the first one begins a turn, and the one that precedes it again ends it.
+fn outside_turns(steps: &[StepEvent]) -> Vec<bool> {
+    let is_change = |step: &&StepEvent| !step.reads && !step.is_work && step.outcome == WriteOutcome::Ok;
+    let mut changes = BTreeMap::<&str, Vec<&str>>::new();
+    for step in steps.iter().filter(is_change).filter(|step| !step.is_commit()) {
+        changes.entry(step.object()).or_default().push(&step.step);
+    }
+    let bounds = changes.values().filter_map(|own| {
+        let again = (0..own.len()).find_map(|n| Some(n + 1 + own[n + 1..].iter().position(|step| *step == own[n])?))?;
+        Some((own[again], own[again - 1])).filter(|(begin, end)| begin != end)
+    });
+    let (begins, ends): (BTreeSet<_>, BTreeSet<_>) = bounds.unzip();
+    let mut is_outside = false;
+    let follow = |step: &StepEvent| {
+        if step.is_lock_call() {
+            let function = step.object().to_lowercase();
+            is_outside = function.contains("unlock") || function.contains("release");
+        } else if ends.contains(step.step.as_str()) || begins.contains(step.step.as_str()) {
+            is_outside = ends.contains(step.step.as_str());
+        }
+        is_outside
+    };
+    steps.iter().map(follow).collect()
+}
+
 impl Learned {
     /// Learns the steps of one history.
     pub fn of(header: &Header, events: &[Event]) -> Learned {
@@ -229,7 +258,11 @@ impl Learned {
         for (host, mut steps) in std::mem::take(&mut moments.steps) {
             steps.sort_by_key(|step| step.sent);
             let mut last_changes = BTreeMap::new();
+            let outside = outside_turns(&steps);
             for (index, step) in steps.iter().enumerate() {
+                if moments.faults_began.is_some_and(|began| began <= step.sent) {
+                    learned.recurring.insert(step.step.clone());
+                }
                 let last_change = match step.may_change() && !step.in_transaction {
                     true => last_changes.insert(step.object(), &step.step),
                     false => None,
@@ -255,8 +288,9 @@ impl Learned {
                 seen.follows_change +=
                     u64::from(ends_turn || earlier.any(|other| other.may_change() && !other.in_transaction));
                 seen.precedes_change += u64::from(second_change(&steps[index..], near).is_some());
-                let mut later = steps[index + 1..]
-                    .iter()
+                let mut later = (index + 1..steps.len())
+                    .filter(|later| !outside[*later] || steps[*later].is_work)
+                    .map(|later| &steps[later])
                     .take_while(|later| later.sent <= step.sent + header.failure_timeout());
                 let leads_to_work = match later.clone().next() {
                     // The commit of the work counts as work too.
@@ -267,7 +301,8 @@ impl Learned {
                     Some(next) => moments.has_win(host, step.sent, next.sent),
                     None => moments.has_win(host, step.sent, step.sent + header.failure_timeout()),
                 };
-                seen.leads_to_work += u64::from(leads_to_work && !step.is_work && !moments.shape.has_leaders());
+                seen.leads_to_work +=
+                    u64::from(leads_to_work && !outside[index] && !step.is_work && !moments.shape.has_leaders());
                 seen.reads_work |= step.reads && work.contains(&step.object().to_lowercase());
                 let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2)
                     || moments
@@ -286,6 +321,7 @@ impl Learned {
     /// Adds the steps of other runs.
     pub fn merge(&mut self, other: &Learned) {
         self.unread.extend(other.unread.iter().cloned());
+        self.recurring.extend(other.recurring.iter().cloned());
         self.hidden = self.hidden.take().or_else(|| other.hidden.clone());
         for (key, more) in &other.steps {
             let seen = self.steps.entry(key.clone()).or_default();
@@ -301,5 +337,35 @@ impl Learned {
             seen.leads_to_work += more.leads_to_work;
             seen.reads_work |= more.reads_work;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Marks the requests that are outside of a turn.
+    fn marks(names: &str) -> String {
+        let step = |name: &str| {
+            let reads = name.starts_with("GET") || name.starts_with("SELECT");
+            let step = serde_json::json!({
+                "step": name, "protocol": "redis", "outcome": "ok", "reads": reads, "sent": 0, "ended": 0,
+            });
+            serde_json::from_value(step).unwrap()
+        };
+        let steps: Vec<_> = names.split(", ").map(step).collect();
+        let outside = outside_turns(&steps).into_iter();
+        outside.map(|is_outside| if is_outside { 'x' } else { '.' }).collect()
+    }
+
+    #[test]
+    fn a_turn_ends_with_the_change_before_the_next_begin() {
+        let turn = "SET lock, PEXPIRE lock, GET a, DEL lock, INCR turns";
+        assert_eq!(marks(&format!("SETNX lock, {turn}, {turn}")), "....xx...xx");
+        assert_eq!(marks("SET job, GET a, SET job"), "...");
+        assert_eq!(
+            marks("SELECT GET_LOCK, SELECT FROM locks, SELECT RELEASE_LOCK, SELECT GET_LOCK"),
+            "..x."
+        );
     }
 }

@@ -465,7 +465,11 @@ impl HostBackend for Fleet {
                 fault,
                 impairment,
             } => self.send_same(hosts, &HostCommand::impair(*fault, impairment, &self.site)),
-            Action::Repair { hosts, fault, .. } => self.send_same(hosts, &HostCommand::Repair(*fault)),
+            Action::Repair {
+                hosts,
+                fault,
+                impairment,
+            } => self.send_same(hosts, &HostCommand::repair(*fault, impairment)),
             Action::Block { links } => self.block(&links.to_vec()),
             Action::Unblock { links } => self.unblock(&links.to_vec()),
             Action::Shape { links, shape } => self.shape(&links.to_vec(), *shape),

@@ -252,7 +252,7 @@ impl Worker {
             }),
             HostCommand::Disk(disk) => Some(Entry::Disk { what: disk.to_string() }),
             HostCommand::Pause | HostCommand::Signal(_, ProcessSignal::Stop) => Some(Entry::Pause),
-            HostCommand::Signal(..) | HostCommand::Prepare(_) | HostCommand::Repair(_) => None,
+            HostCommand::Signal(..) | HostCommand::Prepare(_) | HostCommand::Repair(..) => None,
             HostCommand::Impair(fault, impairment, _) => {
                 let undo = match (&**impairment, &self.executor.process_table.isolation) {
                     (Impairment::Command(commands), ProcessIsolation::None | ProcessIsolation::Guest) => {
@@ -285,7 +285,7 @@ impl Worker {
         if skews_units && matches!(command, HostCommand::Clock(skew, _) if skew.is_none()) {
             self.ledger.write_entry(&Entry::UnitClocks { are_skewed: false })?;
         }
-        if let HostCommand::Repair(fault) = *command {
+        if let HostCommand::Repair(fault, _) = *command {
             self.ledger.write_entry(&Entry::Repaired { fault })?;
         }
         if let (HostCommand::Clock(skew, _), Some(Entry::Clock { undo })) = (command, &entry) {

@@ -198,7 +198,7 @@ impl ImpairedHost {
             })
             .collect();
         for (fault, rejection) in rejections {
-            self.with_flows(|flows| flows.heal(fault))?;
+            self.with_flows(|flows| flows.heal(fault, false))?;
             self.reject(fault, &rejection)?;
         }
         Ok(())
@@ -329,11 +329,19 @@ impl ImpairedHost {
         }
     }
 
+    /// Drops each request before which the host must crash.
+    pub fn prepare_kill(&mut self) -> Result<(), String> {
+        match self.active.values().any(|active| matches!(active, Active::Flows)) {
+            true => self.with_flows(|flows| flows.crash()),
+            false => Ok(()),
+        }
+    }
+
     /// Removes an impairment. It is no error if the impairment is not active.
-    pub fn repair(&mut self, table: &mut ProcessTable, fault: u32) -> Result<String, String> {
+    pub fn repair(&mut self, table: &mut ProcessTable, fault: u32, loses_answer: bool) -> Result<String, String> {
         match self.active.remove(&fault) {
             None | Some(Active::Corrupt(None)) => Ok("nothing to heal".to_string()),
-            Some(Active::Flows | Active::Rejection(_)) => self.with_flows(|flows| flows.heal(fault)),
+            Some(Active::Flows | Active::Rejection(_)) => self.with_flows(|flows| flows.heal(fault, loses_answer)),
             Some(Active::Point) => Ok(self.points.disarm(fault)),
             Some(Active::Cpu(throttle)) => throttle.end(table, self.host),
             Some(Active::Corrupt(Some(damaged))) => damaged.restore_if_refused(table, self.host),

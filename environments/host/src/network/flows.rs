@@ -419,8 +419,14 @@ impl FlowFaults {
             > 1
     }
 
-    /// Removes a fault. It is no error if the fault is not active.
-    pub fn heal(&mut self, fault: u32) -> io::Result<String> {
+    /// See [`Gate::crash`].
+    pub fn crash(&self) -> io::Result<()> {
+        let mut gates = self.active.values().filter_map(|active| active.gate.as_ref());
+        gates.try_for_each(Gate::crash)
+    }
+
+    /// Removes a fault. It is no error if the fault is not active. See [`Gate::open`] for `loses_answer`.
+    pub fn heal(&mut self, fault: u32, loses_answer: bool) -> io::Result<String> {
         let mut active = self.active.remove(&fault).unwrap_or_default();
         let mut observed = "no rule remains".to_string();
         // TCP would otherwise repeat the reply.
@@ -432,9 +438,10 @@ impl FlowFaults {
         // The held packets leave before the removal of the rules, so that new packets do not overtake them.
         let early = active.queue.as_mut().map(release).transpose()?;
         // The rules must go even if the gate has failed.
-        let opened = active.gate.iter().try_for_each(Gate::open);
+        let open = || active.gate.iter().try_for_each(|gate| gate.open(loses_answer));
+        let opened = open();
         self.table.remove(fault)?;
-        opened.and_then(|()| active.gate.iter().try_for_each(Gate::open))?;
+        opened.and_then(|()| open())?;
         active.redirection.iter().try_for_each(reset_clients)?;
         if let Some((early, late)) = early.zip(active.queue.as_mut().map(release).transpose()?) {
             observed += &format!(", {} held packets were delivered", early + late);

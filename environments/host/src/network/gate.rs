@@ -12,9 +12,11 @@
 //!   a reset or a request to cancel, and these could otherwise stop the server.
 //! - For a late or a lost answer, the request passes and its answer stays in the queue, where the tap has already read
 //!   it. If the request was refused, the answer passes, and the gate waits for the next one. Otherwise the answer waits
-//!   for the healing, or the connection is reset.
-//! - Before a crash, the request is dropped and its socket is closed, or the kernel would send it again after the death
-//!   of its process. No new connection opens until the healing, so the program cannot repeat the request.
+//!   for the healing, which delivers it or resets the connection. The lost answer of a write does not wait.
+//! - Before a crash, the request waits. The kill first drops it and closes its socket, or the kernel would send it
+//!   again. No new connection opens until the healing, so the program cannot repeat the request.
+//! - Several hosts can catch the same step at once, and the run chooses one. A gate therefore only holds packets until
+//!   the kill or the healing, and the other hosts lose nothing.
 //! - In HTTP/2, the relay of the tap holds the stream of a step, and the gate lets the connection go on. The relay also
 //!   holds the watches of a host.
 //!
@@ -59,6 +61,7 @@ enum Stage {
     HoldsAnswer(Ends),
     HasLostAnswer(Ends),
     AwaitsCrash(Ends),
+    HasCrashed(Ends),
     /// The relay holds the answer on one stream of this server. The outcome is not known yet.
     AwaitsStream(SocketAddr),
     HoldsStream(SocketAddr),
@@ -140,23 +143,37 @@ impl Gate {
             Stage::Armed if keeper.tap.caught(keeper.fault).is_accepted => {
                 "the stand-in has reset a connection instead of answering".to_string()
             }
-            Stage::HoldsRequest((_, server)) => format!("a queue holds a {what} to {server}"),
+            Stage::HoldsRequest((_, server)) | Stage::AwaitsCrash((_, server)) => {
+                format!("a queue holds a {what} to {server}")
+            }
             Stage::HoldsAnswer((_, server)) => format!("a queue holds an answer of {server}"),
             Stage::HoldsStream(server) => format!("the relay holds a stream of {server}"),
             Stage::HasLostAnswer((_, server)) => format!("an answer of {server} was dropped, and its socket is closed"),
-            Stage::AwaitsCrash((_, server)) => format!("a request to {server} was dropped, and its socket is closed"),
+            Stage::HasCrashed((_, server)) => format!("a request to {server} was dropped, and its socket is closed"),
             _ if is_of_step => Proof::NO_STEP.to_string(),
             _ => Proof::NO_WRITE.to_string(),
         })
     }
 
+    /// Drops the request that waits for a crash. The processes of the host must be killed next.
+    pub fn crash(&self) -> io::Result<()> {
+        let mut keeper = self.keeper()?;
+        let Stage::AwaitsCrash(ends) = keeper.stage else {
+            return Ok(());
+        };
+        close(ends)?;
+        keeper.enter(Stage::HasCrashed(ends), &PacketVerdict::Drop)
+    }
+
     /// Delivers a held request, and then lets all packets pass. A further call passes the packets that still wait.
-    pub fn open(&self) -> io::Result<()> {
+    /// `loses_answer` resets the connection of a held answer.
+    pub fn open(&self, loses_answer: bool) -> io::Result<()> {
         let mut keeper = self.keeper()?;
         keeper.tap.set_losing(None);
         keeper.release_stream();
         match keeper.stage {
             Stage::HoldsRequest(ends) => keeper.deliver(ends)?,
+            Stage::HoldsAnswer(ends) if loses_answer => keeper.lose_answer(ends)?,
             // The write has the mark of this fault, so its answer must not arrive.
             Stage::AwaitsAnswer(ends) if keeper.interception.selector == RequestSelector::JobWrite => {
                 keeper.lose_answer(ends)?
@@ -219,9 +236,9 @@ impl Keeper {
         }
         let caught = self.tap.caught(self.fault);
         if caught.is_accepted {
-            match (self.stage, self.interception.disturbance) {
+            match (self.stage, &self.interception.selector) {
                 (Stage::AwaitsStream(server), _) => self.stage = Stage::HoldsStream(server),
-                (Stage::AwaitsAnswer(ends), Disturbance::LateAnswer) => self.stage = Stage::HoldsAnswer(ends),
+                (Stage::AwaitsAnswer(ends), RequestSelector::Step(_)) => self.stage = Stage::HoldsAnswer(ends),
                 (Stage::AwaitsAnswer(ends), _) => self.lose_answer(ends)?,
                 _ => {}
             }
@@ -233,7 +250,7 @@ impl Keeper {
         Ok(())
     }
 
-    fn spring(&mut self, ends: Ends) -> io::Result<()> {
+    fn spring(&mut self, ends: Ends) {
         let is_of_stream = self.hold().is_some() && self.tap.holder() == Some((ends.0.port(), ends.1));
         if !is_of_stream {
             self.release_stream();
@@ -243,12 +260,11 @@ impl Keeper {
             Disturbance::LateAnswer if is_of_stream => Stage::AwaitsStream(ends.1),
             Disturbance::LateRequest => Stage::HoldsRequest(ends),
             Disturbance::LateAnswer | Disturbance::NoAnswer => Stage::AwaitsAnswer(ends),
-            Disturbance::Crash => close(ends).map(|()| Stage::AwaitsCrash(ends))?,
+            Disturbance::Crash => Stage::AwaitsCrash(ends),
         };
         if !self.interception.disturbance.is_of_answer() {
             self.tap.announce(self.fault);
         }
-        Ok(())
     }
 
     fn route(&mut self, id: u32, packet: &[u8]) -> io::Result<()> {
@@ -260,7 +276,7 @@ impl Keeper {
             // The tap also gets the packets that are dropped. It would otherwise date their writes after the fault.
             let wanted = (self.stage == Stage::Armed).then_some((self.fault, &self.interception));
             if self.tap.offer(packet, wanted) {
-                self.spring((segment.from, segment.to))?;
+                self.spring((segment.from, segment.to));
             }
         }
         let is_of_client = |ends: Ends| segment.is_some_and(|segment| (segment.from, segment.to) == ends);
@@ -277,7 +293,8 @@ impl Keeper {
                 Some(PacketVerdict::Drop)
             }
             Stage::AwaitsAnswer(ends) | Stage::HoldsAnswer(ends) if is_of_server(ends) && (has_data || closes) => None,
-            Stage::AwaitsCrash(ends) if opens || (is_of_client(ends) && has_data) => Some(PacketVerdict::Drop),
+            Stage::AwaitsCrash(ends) if opens || (is_of_client(ends) && has_data) => None,
+            Stage::HasCrashed(ends) if opens || (is_of_client(ends) && has_data) => Some(PacketVerdict::Drop),
             _ => Some(PacketVerdict::Accept),
         };
         if verdict.is_none() && self.held.len() < MAX_PACKETS {

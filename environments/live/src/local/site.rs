@@ -310,7 +310,11 @@ impl HostBackend for LocalCluster {
                 fault,
                 impairment,
             } => SandboxCommand::Host(hosts, HostCommand::impair(fault, &impairment, &self.site)),
-            Action::Repair { hosts, fault, .. } => SandboxCommand::Host(hosts, HostCommand::Repair(fault)),
+            Action::Repair {
+                hosts,
+                fault,
+                impairment,
+            } => SandboxCommand::Host(hosts, HostCommand::repair(fault, &impairment)),
             Action::Fence { host } => {
                 let hosts = vec![host];
                 let unsynced = Default::default();

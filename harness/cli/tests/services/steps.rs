@@ -64,6 +64,43 @@ fn a_script_names_its_step_and_one_that_nobody_takes_is_not_tested() {
     }
 }
 
+/// All replicas send `INCR ticks` at the same moments.
+const IN_STEP: &str = "import socket, time
+redis = socket.create_connection(('redis', 6379))
+while True:
+    time.sleep(1 - time.time() % 1)
+    try:
+        redis.sendall(b'*2\\r\\n$4\\r\\nINCR\\r\\n$5\\r\\nticks\\r\\n')
+        print('ran job', int(redis.recv(64)[1:]), flush=True)
+    except (OSError, ValueError):
+        print('connection broke', flush=True)
+        redis = socket.create_connection(('redis', 6379))
+";
+
+#[test]
+fn replicas_that_send_a_step_at_once_keep_their_connections_except_one() {
+    for (fault, expected) in [("step-is-unanswered", 1..=1), ("crash-at-step", 0..=1)] {
+        let bench = Bench::new();
+        let folder = bench.dir.path();
+        std::fs::write(folder.join("app.py"), IN_STEP).unwrap();
+        let plan = format!(
+            r"time-limit = '5s'
+            script = [{{ fault = '{fault}', step = 'INCR ticks', lasting = '1s' }}]
+            [deploy]
+            servers = 'redis'
+            failure-timeout = '3s'
+            candidate = {{ command = 'python3 app.py', files = ['app.py'], observe.job = 'ran job (?P<key>\d+)' }}"
+        );
+        std::fs::write(folder.join("plan.toml"), plan).unwrap();
+        bench.run("run plan.toml --seed 1").exits(0);
+        let log =
+            |host| std::fs::read_to_string(folder.join(format!("store/candidate/latest/logs/{host}-candidate.log")));
+        let logs = ["c1", "c2", "c3"].map(|host| log(host).unwrap());
+        let broken = logs.iter().filter(|log| log.contains("connection broke")).count();
+        assert!(expected.contains(&broken), "{fault}: {logs:#?}");
+    }
+}
+
 #[test]
 fn a_wrong_trial_is_refused_with_a_remedy() {
     let bench = Bench::new();

@@ -167,7 +167,7 @@ fn rank_in_first_start(seen: &Seen, disturbance: Disturbance, long: bool) -> Opt
         LateRequest if seen.changes && !seen.is_work => 1,
         Crash if seen.changes => 1,
         LateAnswer if !seen.changes => 3,
-        NoAnswer if seen.changes && !seen.in_transaction => 4,
+        NoAnswer if !seen.changes || !seen.in_transaction => 4,
         Crash => 5,
         _ => return None,
     };
@@ -222,6 +222,7 @@ fn rank(seen: &Seen, situation: Situation, disturbance: Disturbance, long: bool)
                 4
             }
         }
+        NoAnswer if !seen.changes && situation != Shutdown => 6,
         _ => return None,
     };
     let is_apart = situation != Holding && !usually(seen.surrounds);
@@ -234,7 +235,8 @@ pub fn trials(learned: &Learned) -> Vec<Trial> {
     let mut all = Vec::new();
     for ((situation, step), seen) in &learned.steps {
         let is_later_too = |other: &(Situation, String)| other.0 != Situation::Start && other.1 == *step;
-        if *situation == Situation::Start && learned.steps.keys().any(is_later_too) {
+        let is_out_of_reach = *situation != Situation::FirstStart && !learned.recurring.contains(step);
+        if is_out_of_reach || (*situation == Situation::Start && learned.steps.keys().any(is_later_too)) {
             continue;
         }
         for (disturbance, long) in Disturbance::ALL
@@ -280,6 +282,11 @@ mod tests {
         };
         let learned = Learned {
             steps: steps.iter().map(step).collect(),
+            recurring: steps
+                .iter()
+                .map(|step| step.1.into())
+                .filter(|name| name != "CREATE t")
+                .collect(),
             ..Learned::default()
         };
         trials(&learned).iter().map(Trial::name).collect()
@@ -299,6 +306,19 @@ mod tests {
                 .map(|disturbance| format!("steps/takeover/{disturbance}/PEXPIRE lease"))
         );
         assert!(all.iter().all(|name| name.starts_with("steps/takeover/")), "{all:?}");
+    }
+
+    #[test]
+    fn a_read_can_lose_its_answer_and_a_request_of_the_first_start_has_no_trial() {
+        let all = names(&[
+            (Situation::Job, "GET done", false, 0, 0),
+            (Situation::Job, "CREATE t", true, 0, 0),
+            (Situation::Start, "CREATE t", true, 0, 0),
+        ]);
+        assert_eq!(
+            all,
+            ["answer-is-late", "step-is-unanswered"].map(|how| format!("steps/job/{how}/GET done"))
+        );
     }
 
     #[test]

@@ -151,7 +151,7 @@ impl Units {
                 cpu::limit(&units, self.impairments[fault].filter(|_| self.injects(FaultKind::Cpu)))?;
                 cpu::verify(&units, self.impairments[fault], self.timeout)?
             }
-            Repair(fault) if matches!(self.impairments.remove(fault), Some(Some(_))) => {
+            Repair(fault, _) if matches!(self.impairments.remove(fault), Some(Some(_))) => {
                 cpu::limit(&units, None)?;
                 "the units have their own CPU quota".into()
             }

@@ -11,6 +11,8 @@ use std::hash::{DefaultHasher, Hasher};
 /// Name of the empty group that marks the pattern `begins`.
 const BEGINS: &str = "begins";
 const MAX_VALUE_BYTES: usize = 200;
+/// Most words from a verb to its table, as in `INSERT LOW_PRIORITY IGNORE INTO t`.
+const WORDS_TO_TABLE: usize = 5;
 /// Control masks the secrets of a sample before it shortens the line further.
 const MAX_SAMPLE_CHARACTERS: usize = 5000;
 
@@ -101,11 +103,11 @@ impl Patterns {
         } else if self.is_survey() {
             return Vec::new();
         }
-        let whole = self.matches(&request.line);
+        let whole = self.matches(&request.line, request);
         let mut rows = 0;
         let mut found = BTreeMap::<Match, Rows>::new();
         for (row, key) in request.keyed_rows() {
-            let matches = self.matches(&row);
+            let matches = self.matches(&row, request);
             let is_alone = matches
                 .iter()
                 .map(|(_, groups)| &groups[..2])
@@ -152,8 +154,17 @@ impl Patterns {
         writes.filter(|one| !is_read || self.is_begin(&one.write)).collect()
     }
 
+    /// Returns the matches in a line or a row of `request`. A statement also matches in its plain wording.
+    fn matches(&self, line: &str, request: &Request) -> BTreeSet<Match> {
+        let found = self.matches_in(line);
+        match found.is_empty().then(|| plain_wording(line, request)).flatten() {
+            Some(plain) => self.matches_in(&plain),
+            None => found,
+        }
+    }
+
     /// Returns the matches of the first pattern that has any.
-    fn matches(&self, line: &str) -> BTreeSet<Match> {
+    fn matches_in(&self, line: &str) -> BTreeSet<Match> {
         let Some(pattern) = self.0.iter().position(|regex| regex.is_match(line)) else {
             return BTreeSet::new();
         };
@@ -166,6 +177,28 @@ impl Patterns {
         });
         all.collect()
     }
+}
+
+/// Returns a change in SQL as its verb, its table and what follows the table. This leaves out the letter case, the
+/// quotes, the schema, and what precedes the verb, such as a `WITH`.
+fn plain_wording(line: &str, request: &Request) -> Option<String> {
+    let is_change = matches!(request.protocol, Protocol::Postgres | Protocol::MySql) && !request.read_only;
+    let kind = request.kind.split(" (").next().filter(|_| is_change)?;
+    let (verb, name) = kind.rsplit_once(' ')?;
+    let table = name.rsplit('.').next()?;
+    let lower = line.to_ascii_lowercase();
+    let first = verb.split(' ').next()?.to_ascii_lowercase();
+    let end = lower.match_indices(&first).find_map(|(start, _)| {
+        let mut words = lower[start..].split_inclusive([' ', '(']).take(WORDS_TO_TABLE);
+        let mut end = start;
+        words.find_map(|word| {
+            end += word.len();
+            let bare = word.trim_end_matches([' ', '(']);
+            let own = bare.rsplit('.').next()?.trim_matches(['"', '`']);
+            own.eq_ignore_ascii_case(table).then(|| end - (word.len() - bare.len()))
+        })
+    })?;
+    Some(format!("{verb} {table}{}", &line[end..]))
 }
 
 fn is_of_begins(regex: &Regex) -> bool {

@@ -180,6 +180,30 @@ fn each_row_of_a_batch_is_judged_as_far_as_the_count_proves_it() {
 }
 
 #[test]
+fn a_statement_in_other_words_matches_by_its_verb_and_its_table() {
+    let jobs = |statement: &str| {
+        let mut link = Link::new();
+        let pattern = r"^INSERT INTO invoices\b\D*(?P<job>\d+)";
+        link.reader = Reader::new(Patterns::new(&[pattern.into()]).unwrap());
+        link.connect();
+        let message = |kind: &str, body: &str| format!("{kind}\0\0\0{}{body}", char::from(body.len() as u8 + 4));
+        link.send(OUT, ACK, &message("", "\0\x03\0\0user\0a\0\0"));
+        link.send(IN, ACK, &(message("R", "\0\0\0\0") + &message("Z", "I")));
+        link.send(OUT, ACK, &message("Q", &format!("{statement}\0")));
+        link.send(IN, ACK, &(message("C", "INSERT 0 1\0") + &message("Z", "I")));
+        link.summary()
+    };
+    for statement in [
+        "insert into invoices(job) values (7)",
+        r#"INSERT INTO "public"."invoices" (job) VALUES (7)"#,
+        "WITH f AS (SELECT 1 FROM fence FOR SHARE) INSERT INTO invoices SELECT 7 FROM f",
+    ] {
+        assert_eq!(jobs(statement), ["7 Ok"], "{statement}");
+    }
+    assert!(jobs("insert into old_invoices select 7 from invoices").is_empty());
+}
+
+#[test]
 fn an_item_of_a_body_that_the_pattern_misses_is_undecided() {
     let post = "POST / HTTP/1.1\r\nContent-Length: 17\r\n\r\n[{\"a\":1},{\"a\":2}]";
     let jobs = |pattern| exchange(pattern, post, "HTTP/1.1 204 OK\r\n\r\n");
