@@ -149,7 +149,7 @@ summarize() {
          /^[0-9]+ passed, [0-9]+ failed$/ { passed += $1; failed += $3 }
          END { print passed + 0 " passed, " failed + 0 " failed, " ignored + 0 " ignored" }' "$logs"/*
     grep -hE -A3 '^error|^thread .* panicked' "$logs"/* || true
-    grep -hE -A1 '^ *(missed|false alarm|error|unknown) +[0-9]+ ' "$logs"/* || true
+    grep -hE -A1 '^ *(missed|false alarm|wrong cause|error|unknown) +[0-9]+ ' "$logs"/* || true
     # The verdicts in the output of failed tests.
     grep -hE '^(\?|✗) ' "$logs"/* || true
     echo "== everything took $((SECONDS - begun)) s"

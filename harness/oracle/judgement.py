@@ -6,6 +6,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Any
 
+import causes
 from cases import Case
 from truth import Run
 
@@ -17,7 +18,10 @@ class Outcome(Enum):
     CLEAN = "clean"
     """Exit code 0, and no harm."""
     FOUND = "found"
-    """A violation, and a harm or an overlap."""
+    """A violation with a right cause, and a harm or an overlap."""
+    NO_CAUSE = "no cause"
+    """The same without a right cause."""
+    WRONG_CAUSE = "wrong cause"
     EXCUSED = "excused"
     """A hazard, and each harm needed a lock that a fault has ended."""
     UNKNOWN = "unknown"
@@ -28,7 +32,7 @@ class Outcome(Enum):
 
     @property
     def is_wrong(self) -> bool:
-        return self in (Outcome.MISSED, Outcome.FALSE_ALARM, Outcome.ERROR)
+        return self in (Outcome.MISSED, Outcome.FALSE_ALARM, Outcome.WRONG_CAUSE, Outcome.ERROR)
 
 
 @dataclass(frozen=True)
@@ -80,11 +84,14 @@ def judge(case: Case, folder: Path, exit_code: int, must_harm: bool) -> Judgemen
     if exit_code == 3:
         doubts = [f"{each['checker']}: {each['summary']}" for each in verdicts if each["validity"] == "unknown"]
         return Judgement(Outcome.UNKNOWN, f"{harms} harms; {'; '.join(doubts)[:400]}")
+    if wrong := causes.wrong(case, folder):
+        return Judgement(Outcome.WRONG_CAUSE, ", ".join(wrong))
     if exit_code == 0:
         if must_harm and not harms:
             return Judgement(Outcome.ERROR, "the program has not done its harm")
         return judge_green(case, runs, verdicts)
     overlaps = sum(run.overlaps() for run in runs)
     if harms or overlaps:
-        return Judgement(Outcome.FOUND, f"{harms} harms, {overlaps} overlaps")
+        outcome = Outcome.FOUND if causes.is_explained(case, folder) else Outcome.NO_CAUSE
+        return Judgement(outcome, f"{harms} harms, {overlaps} overlaps")
     return Judgement(Outcome.FALSE_ALARM, str(titles(verdicts, "violation")))

@@ -114,14 +114,9 @@ def summarize(scorecard: Table) -> Table:
     def figures(key: str) -> Table:
         return {row["scenario"]: round(max(row[key]), 1) for row in rows if row[key]}
 
-    def with_possible_rows(cause: Table) -> Table:
-        possible = [it for it in scorecard.get("possible_causes", []) if cause["name"] in it["names"]]
-        kept = {key: cause.get(key, []) for key in ("name", "kind", "rows")}
-        return kept | {"possible-in": [row for it in possible for row in it["rows"]]}
-
     return {
         "speed": round(median(speeds or [1])),
-        "causes": [with_possible_rows(cause) for cause in causes],
+        "causes": [{key: cause.get(key, []) for key in ("name", "kind", "rows")} for cause in causes],
         "rows": {result: names for result, names in by_result.items() if names},
         "trials": {result: trials[result] for result in RESULTS if trials[result]},
         "anomalies": {row["scenario"]: row["anomalies"] for row in rows if row["result"] in ("violation", "hazard")},

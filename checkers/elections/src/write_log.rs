@@ -235,8 +235,8 @@ impl WriteLog {
         Some((connection.from, connection.traffic.clone()))
     }
 
-    /// Quotes the kinds that have the most sequences of three letters in common with `pattern`.
-    fn nearest(&self, pattern: &str) -> String {
+    /// Returns the kinds that have the most sequences of three letters in common with `pattern`.
+    fn nearest(&self, pattern: &str) -> Vec<&String> {
         let wanted = pattern.to_lowercase();
         let mut kinds: Vec<_> = self.kinds.iter().collect();
         let wanted: BTreeSet<_> = wanted.as_bytes().windows(3).collect();
@@ -245,15 +245,8 @@ impl WriteLog {
             let shared = kind.as_bytes().windows(3).filter(|part| wanted.contains(part));
             Reverse(shared.count())
         });
-        let quoted: Vec<_> = kinds
-            .iter()
-            .take(QUOTED_KINDS)
-            .map(|kind| format!("'{kind}'"))
-            .collect();
-        match quoted.is_empty() {
-            true => "no request was read".to_string(),
-            false => format!("the nearest requests, without their values, are {}", quoted.join(", ")),
-        }
+        kinds.truncate(QUOTED_KINDS);
+        kinds
     }
 
     fn problem_of(&self, position: usize, pattern: &str) -> Option<String> {
@@ -270,10 +263,22 @@ impl WriteLog {
                 ));
             }
             let unread = self.lost.as_ref().or(self.unreadable.as_ref());
+            let unread = unread.map_or(String::new(), |unread| format!("; {}", describe(unread)));
+            let nearest = self.nearest(pattern);
+            let quoted: Vec<_> = nearest.iter().map(|kind| format!("'{kind}'")).collect();
+            let (seen, remedy) = match nearest.first().and_then(|kind| kind.split(" (").next()) {
+                Some(kind) => {
+                    let groups = WriteEvent::GROUPS.into_iter().filter(|group| has_group(pattern, group));
+                    let groups: String = groups.map(|group| format!(", with the group {group}")).collect();
+                    (
+                        format!("the nearest requests, without their values, are {}", quoted.join(", ")),
+                        format!("if the first one is the work, change the line to writes = '^{kind}'{groups}"),
+                    )
+                }
+                None => ("no request was read".into(), "see `splitbrain man writes`".into()),
+            };
             return Some(format!(
-                "no request matched writes = '{pattern}'; {}{}: correct the pattern, or see `splitbrain man writes`",
-                self.nearest(pattern),
-                unread.map_or(String::new(), |unread| format!("; {}", describe(unread)))
+                "no request matched writes = '{pattern}'; {seen}{unread}: {remedy}"
             ));
         };
         let is_empty = |group: &&str| has_group(pattern, group) && !matches.groups.contains(*group);

@@ -19,7 +19,6 @@ pub fn format_run_as_markdown(run: &Run) -> String {
     let mut text = format!("## {}: {}\n\n{summary}\n\n", result(validity), escape(run.title));
     let found = causes::of_run(run);
     text.extend(found.causes.iter().map(|cause| cause.to_markdown() + "\n"));
-    text.extend(found.doubts.iter().map(causes::Doubt::to_markdown));
     if let Some(costs) = ClientTable::new(run, MAX_FINDINGS) {
         text += &table(client_table::COLUMNS, costs.rows.into_iter());
         text.extend(costs.notes.iter().map(|note| escape(note) + "\n\n"));

@@ -144,7 +144,6 @@ fn full_page(
         @let found = causes::of_run(run);
         @if let Some(sequence) = &found.sequence { div.cause { (sequence.to_html()) } }
         @for cause in found.causes { div.cause { (cause.to_html()) } }
-        @for doubt in found.doubts { div.cause { (doubt.to_html()) } }
         @if let Some(costs) = &costs { (clients::cost_table(costs)) }
         (findings.first_screen())
     };

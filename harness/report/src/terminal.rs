@@ -120,11 +120,7 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
     );
     end.extend(report.map(|report| format!("report: {}\n", show_hidden_chars(report))));
     blocks.push(lines);
-    let causes::Explanation {
-        causes,
-        doubts,
-        sequence,
-    } = causes::of_run(run);
+    let causes::Explanation { causes, sequence } = causes::of_run(run);
     blocks.extend(sequence.map(|sequence| sequence.to_text()));
     blocks.extend(
         causes
@@ -132,7 +128,6 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
             .take(MAX_FINDINGS)
             .map(|cause| cause.to_text(options.width)),
     );
-    blocks.extend(doubts.iter().map(|doubt| doubt.to_text(options.width)));
     blocks.push(end + &format!("replay: {}\n", show_hidden_chars(run.replay_command)));
     blocks.retain(|block| !block.is_empty());
     blocks.join("\n")

@@ -5,6 +5,7 @@ use crate::interrupts;
 use crate::status_line::StatusLine;
 use splitbrain_core::Nanos;
 use splitbrain_experiment::{Harness, Progress};
+use splitbrain_report::scorecard::RowResult;
 use splitbrain_report::text::{plural, truncate_text};
 use splitbrain_search::FindingKind;
 use std::collections::BTreeSet;
@@ -12,16 +13,16 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// Time between two lines about the progress of a scorecard, without a terminal. Its rows are progress too.
-const SCORECARD_INTERVAL: Duration = Duration::from_secs(60);
+/// Time between two lines about the progress of a scorecard, without a terminal.
+const SCORECARD_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What the progress shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
     Nothing,
-    /// The rows of a scorecard, and their causes.
+    /// The rows of a scorecard that the system has not survived.
     Rows,
-    /// Also the runs behind them.
+    /// All rows, and the runs behind them.
     Runs,
 }
 
@@ -86,6 +87,7 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
     let has_only_rows = *detail == Detail::Rows;
     match progress {
         Progress::Found { .. } | Progress::Searched { .. } if has_only_rows => {}
+        Progress::ScenarioEnded { row, .. } if has_only_rows && row.result == RowResult::Survived => {}
         Progress::Unconfirmed { scenario, finding, .. } if has_only_rows => {
             let is_new = announced.insert(finding.kind.clone());
             let scenario = if scenario.is_empty() {
@@ -145,18 +147,9 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
             let runs = plural(runs as u64, "scenario", "scenarios");
             line.print_permanent_line(&format!("the scorecard runs {runs}, and {time}"));
         }
-        Progress::Unconfirmed {
-            scenario,
-            finding,
-            causes,
-            ..
-        } => {
+        Progress::Unconfirmed { scenario, finding, .. } => {
             let colon = if scenario.is_empty() { "" } else { ": " };
-            let causes: String = causes.iter().map(|cause| format!("; {cause}")).collect();
-            let text = format!(
-                "{scenario}{colon}unconfirmed {}: {}{causes}",
-                finding.kind, finding.title
-            );
+            let text = format!("{scenario}{colon}unconfirmed {}: {}", finding.kind, finding.title);
             line.print_permanent_line(&truncate_text(&text, 600));
         }
         Progress::ScenarioEnded { row, .. } => line.print_permanent_line(&scorecard::progress_line(row)),
@@ -166,7 +159,6 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
         Progress::Narrowed { dropped, why } => {
             line.print_permanent_line(&format!("continuing without {dropped}, because {why}"));
         }
-        Progress::Diagnosed(cause) => line.print_permanent_line(&cause.headline()),
         Progress::Scored {
             done,
             seen,

@@ -1,6 +1,6 @@
 //! Prints a scorecard, reads a stored one, and creates the command that repeats its rows.
 //!
-//! The progress has shown each row, so the result has only the causes and what is open. It fits on one screen.
+//! The progress has shown each row with a finding, so the result has only the causes and what is open.
 use crate::args::search::SearchArgs;
 use crate::exit::{Failure, INTERRUPTED, PROMISE_VIOLATED, UNKNOWN_VERDICT};
 use crate::output::{format_terminal_table, terminal_width, wrap};
@@ -9,7 +9,7 @@ use splitbrain_experiment::plan_file::shell_quote;
 use splitbrain_experiment::read_search;
 use splitbrain_report::causes::{CauseKind, Diagnosis, labelled};
 use splitbrain_report::scorecard::StepGrid;
-use splitbrain_report::scorecard::{Row, RowResult, Scorecard, compare};
+use splitbrain_report::scorecard::{Change, Row, RowResult, Scorecard, compare};
 use splitbrain_report::text::{plural, truncate_text};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -125,26 +125,39 @@ pub fn aligned(result: &str, scenario: &str, details: &str) -> String {
     truncate_text(text.trim_end(), terminal_width().min(MAX_ROW_WIDTH))
 }
 
-/// Formats the last line of `test`. It counts what the user should fix apart from what no lease can prevent.
+/// Formats the last line of `test`. Only what fails the test is a mistake to fix, or an unexplained finding.
 pub fn format_verdict(card: &Scorecard, exit_code: u8) -> String {
-    let of_kind = |kind| card.causes.iter().filter(|cause| cause.kind == kind).count();
+    let of_kind = |kind| card.causes.iter().filter(move |cause| cause.kind == kind);
+    let fails = |cause: &&Diagnosis| card.rows_of(cause).any(|row| row.fails);
+    let (to_fix, tolerated): (Vec<_>, Vec<_>) = of_kind(CauseKind::Mistake).partition(fails);
+    let (breaking, limits): (Vec<_>, Vec<_>) = of_kind(CauseKind::Limit).partition(fails);
+    let (failing, mut passing): (Vec<_>, Vec<_>) = card.unexplained().into_iter().partition(|row| row.fails);
+    passing.retain(|row| row.result > RowResult::Survived);
+    let is_known = |row: &&Row| row.change == Some(Change::Known);
+    let known_causes = tolerated
+        .iter()
+        .filter(|cause| card.rows_of(cause).any(|row| is_known(&row)));
+    let known = known_causes.count() + passing.iter().copied().filter(is_known).count();
     let unknown = card
         .rows
         .iter()
         .filter(|row| row.seen() == RowResult::Unknown && !row.is_masked);
     let unconfirmed = card.rows.iter().filter(|row| row.unconfirmed.is_some()).count();
     let counts = [
-        (of_kind(CauseKind::Mistake), "mistake to fix", "mistakes to fix"),
+        (to_fix.len(), "mistake to fix", "mistakes to fix"),
         (
-            card.unexplained().len() + card.other_failures.len(),
+            failing.len() + card.other_failures.len(),
             "unexplained finding",
             "unexplained findings",
         ),
         (
-            of_kind(CauseKind::Limit),
-            "limit that is no bug",
-            "limits that are no bugs",
+            breaking.len(),
+            "limit that breaks a promise",
+            "limits that break a promise",
         ),
+        (known, "finding of the baseline", "findings of the baseline"),
+        (tolerated.len() + passing.len() - known, "hazard", "hazards"),
+        (limits.len(), "limit that is no bug", "limits that are no bugs"),
         (
             unconfirmed + card.other_unconfirmed.len(),
             "unconfirmed finding",
@@ -202,13 +215,6 @@ pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path, i
                 .any(|cause| cause.sequence.as_ref() == Some(own))
         });
         text += &format_cause(card, &cause, is_verbose || is_main);
-    }
-    for (index, doubt) in card.doubts.iter().enumerate() {
-        let count = plural(doubt.rows.len() as u64, "row", "rows");
-        text += &match is_verbose || index == 0 {
-            true => format!("\n{}", doubt.to_text(terminal_width())),
-            false => line(&format!("{} ({count})", doubt.headline())),
-        };
     }
     let unexplained = card.unexplained();
     if let Some((first, others)) = unexplained.split_first().filter(|_| !is_verbose) {

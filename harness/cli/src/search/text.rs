@@ -357,9 +357,10 @@ fn replay_line(schedule: &ShrunkSchedule) -> String {
 mod tests {
     use super::super::scorecard::{format_verdict, progress_line};
     use super::*;
+    use splitbrain_report::scorecard::RowResult;
 
     /// The plan, the estimate, and the progress of two minutes.
-    const OTHER_LINES: usize = 4;
+    const OTHER_LINES: usize = 6;
 
     /// `UPDATE=1` accepts a changed text.
     #[test]
@@ -367,17 +368,24 @@ mod tests {
         let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/outputs/one-cause.json");
         let search: ScoredSearch = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
         let card = search.scorecard.as_ref().unwrap();
-        let [cause] = &card.causes[..] else {
-            panic!("{:?}", card.causes)
-        };
+        assert_eq!(card.causes.len(), 1);
         let style = Style {
             fails_from: Severity::Violation,
             is_verbose: false,
             store: "store".into(),
         };
-        let rows = card.rows.iter().filter(|row| row.runs > 0).map(progress_line);
-        let mut text: String = rows.chain([cause.headline()]).map(|line| line + "\n").collect();
+        let rows = card
+            .rows
+            .iter()
+            .filter(|row| row.runs > 0 && row.result != RowResult::Survived);
+        let mut text: String = rows.map(|row| progress_line(row) + "\n").collect();
         text += &format!("{}\n{}", format_test(&search, card, &style), format_verdict(card, 1));
+        let mut passed = card.clone();
+        passed.rows.iter_mut().for_each(|row| row.fails = false);
+        assert_eq!(
+            format_verdict(&passed, 0),
+            "✓ passed: 1 hazard, 1 row without a verdict\n"
+        );
         assert!(text.lines().count() + OTHER_LINES <= 60, "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 120), "{text}");
         if std::env::var_os("UPDATE").is_some() {

@@ -68,10 +68,6 @@ fn fields(result: &Value) -> Vec<String> {
         let [kind, name, evidence, remedy] = ["kind", "name", "evidence", "remedy"].map(|key| text(cause, key));
         fields.extend([format!("{kind} {name}: {evidence}"), format!("remedy: {remedy}")]);
     }
-    for doubt in list(result, "possible_causes") {
-        let names: Vec<_> = list(doubt, "names").iter().filter_map(Value::as_str).collect();
-        fields.push(format!("possibly {}: {}", names.join(", "), text(doubt, "evidence")));
-    }
     for figure in verdicts.iter().flat_map(|verdict| list(verdict, "figures")) {
         let name = text(figure, "name");
         let value = figure["value"].as_f64().unwrap();

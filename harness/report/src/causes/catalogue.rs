@@ -1,5 +1,6 @@
 //! Reads `catalogue.toml`, and writes the page of each cause.
 use super::clue::Fact;
+use super::examples;
 use super::terms::Terms;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
@@ -33,26 +34,6 @@ pub(super) struct Catalogue {
     pub libraries: BTreeMap<String, Library>,
     #[serde(rename = "cause")]
     pub causes: Vec<Cause>,
-    #[serde(rename = "ambiguity")]
-    pub ambiguities: Vec<Ambiguity>,
-}
-
-/// Facts that identify no cause by themselves.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub(super) struct Ambiguity {
-    pub shows: Vec<Fact>,
-    pub evidence: String,
-    /// The causes that fit. Without any, the facts are only mentioned beside a cause of other runs.
-    #[serde(default)]
-    pub possible: Vec<String>,
-    pub decide: Option<String>,
-    /// Whether a witness would have shown each of `possible`.
-    #[serde(default)]
-    pub without_witness: bool,
-    /// Whether the facts come after those of a limit, which the run then keeps.
-    #[serde(default)]
-    pub follows_limit: bool,
 }
 
 /// The remedy of some causes for a leader that does no work beside its rival.
@@ -96,24 +77,27 @@ pub(super) struct Cause {
     pub remedy: String,
     /// Replaces the title and the remedy if no witness has seen a lock.
     pub without_lock: Option<WithoutLock>,
+    /// File of the right program.
+    pub example: String,
+    /// The definitions that make this program wrong.
     pub wrong: String,
-    pub right: String,
+    /// The scenario in which the wrong program shows the cause.
+    pub row: String,
     pub source: String,
     /// Advice for each library.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
     /// The right write for each kind of server.
     #[serde(default)]
-    pub writes: BTreeMap<WriteProtocol, String>,
+    writes: BTreeMap<WriteProtocol, String>,
+    /// The cause that has these writes.
+    writes_as: Option<String>,
     /// Further facts that follow from the cause. They do not identify it.
     #[serde(default)]
     pub explains: Vec<Fact>,
     /// Whether the step-down of an old leader rules the cause out for its run.
     #[serde(default)]
     pub never_steps_down: bool,
-    /// Whether each run shows the cause, whatever harm it has. The other harm of such a run stays open.
-    #[serde(default)]
-    pub is_latent: bool,
     #[serde(rename = "rule")]
     pub rules: Vec<Rule>,
 }
@@ -143,23 +127,6 @@ impl CauseKind {
     }
 }
 
-impl Catalogue {
-    pub fn ambiguity(&self, fact: Fact) -> Option<&Ambiguity> {
-        self.ambiguities
-            .iter()
-            .find(|ambiguity| ambiguity.shows.contains(&fact))
-    }
-
-    /// Returns the first rule that needs nothing but `fact`, and its cause.
-    pub fn identified_by(&self, fact: Fact) -> Option<(&Cause, &Rule)> {
-        let mut rules = self
-            .causes
-            .iter()
-            .flat_map(|cause| cause.rules.iter().map(move |rule| (cause, rule)));
-        rules.find(|(_, rule)| rule.shows == fact && rule.needs.is_empty())
-    }
-}
-
 impl Library {
     pub fn fits(&self, stack: &str) -> bool {
         let has = |word: &String| stack.contains(word.as_str());
@@ -168,6 +135,12 @@ impl Library {
 }
 
 impl Cause {
+    pub fn writes(&self) -> &BTreeMap<WriteProtocol, String> {
+        let mut all = CATALOGUE.causes.iter();
+        let other = all.find(|cause| Some(&cause.name) == self.writes_as.as_ref());
+        &other.unwrap_or(self).writes
+    }
+
     /// Formats the explanation as Markdown, below a heading with `level` marks.
     fn page(&self, level: usize) -> String {
         let terms = Terms {
@@ -178,7 +151,7 @@ impl Cause {
             name,
             title,
             wrong,
-            right,
+            row,
             source,
             ..
         } = self;
@@ -200,13 +173,16 @@ impl Cause {
             let source = &CATALOGUE.libraries[library].source;
             page += &format!("- [{library}]({source}): {}\n", terms.fill(advice, None));
         }
-        page.extend(self.writes.values().map(|write| format!("- {write}\n")));
-        page += if self.settings.is_empty() && self.writes.is_empty() {
+        page.extend(self.writes().values().map(|write| format!("- {write}\n")));
+        page += if self.settings.is_empty() && self.writes().is_empty() {
             ""
         } else {
             "\n"
         };
-        page + &format!("{before}:\n\n```text\n{wrong}```\n\n{after}:\n\n```text\n{right}```\n\nSource: {source}\n")
+        let right = examples::counterparts(&self.example, wrong).join("\n\n");
+        let language = examples::language(&self.example);
+        page += &format!("{before}, as the scenario `{row}` shows:\n\n```{language}\n{wrong}```\n\n");
+        page + &format!("{after}:\n\n```{language}\n{right}\n```\n\nSource: {source}\n")
     }
 }
 

@@ -19,8 +19,6 @@ pub(crate) enum Fact {
     WroteAfterPause,
     /// The same after the servers had lost its lock.
     WroteAfterLostLock,
-    /// A job was written twice around a fault, and no line shows its runs.
-    JobWrittenTwice,
     /// A leader kept its role beside a rival long after it had reached the servers again.
     IgnoredRival,
     /// A leader kept its role for as long as the servers were silent.
@@ -85,12 +83,14 @@ pub(crate) enum Fact {
     Vacant,
     /// The work or the jobs ended with a fault, and the processes lived.
     WorkEnded,
-    /// No job ran after a crash, not even in a new process.
-    JobsEndedWithCrash,
     /// Two undisturbed hosts started one job at the same moment, and most other jobs ran once.
     JobTakenAtOnce,
     /// Several hosts ran most jobs, and had read one object before either changed it.
     JobsRacedFor,
+    /// A host read the work before another one had stored a job, and then stored this job too.
+    JobReadAsOpen,
+    /// Two hosts took turns or ran one job, although the lock server had answered neither since its fault.
+    WorkedWithoutServer,
     /// A replica that was late repeated a job.
     JobRepeatedLate,
     /// Without a fault, several hosts ran most jobs.
@@ -169,8 +169,10 @@ pub(crate) enum Fact {
     CrashedBetweenSteps,
     /// A host died after a change of an object for which the others then kept asking, and nobody went on.
     CrashedInLock,
-    /// A request lost its answer, and harm followed.
+    /// A change lost its answer, and harm followed.
     HarmedByLostAnswer,
+    /// A read lost its answer, and its sender then led or worked too.
+    WentOnWithoutAnswer,
     /// A primary acknowledged writes beside its successor, and they are lost.
     WroteBesideSuccessor,
     /// A primary acknowledged writes that no other host had, and they are lost.
@@ -193,6 +195,8 @@ pub(crate) enum Fact {
     NeverRenewed,
     /// A leader that reached the servers again sent no further renewal, and went on.
     RenewalsEnded,
+    /// A leader that had renewed its lock sent no request at all after the end of its servers, and went on.
+    RequestsEnded,
     /// A running host did not take a lock that the servers showed as free.
     LeftLockFree,
     /// A host kept renewing the lock while nobody worked.

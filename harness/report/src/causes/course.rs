@@ -91,6 +91,8 @@ pub(super) struct Course<'a> {
     /// The requests of each host, in the order of their sending.
     pub steps: BTreeMap<Name, Vec<StepEvent>>,
     pub caught_steps: CaughtSteps,
+    /// Whether a line has contradicted the guessed patterns. Only the work then shows the end of a reign.
+    is_contradicted: bool,
 }
 
 impl Fault {
@@ -136,6 +138,9 @@ impl<'a> Course<'a> {
             locks: Vec::new(),
             steps: BTreeMap::new(),
             caught_steps: CaughtSteps::default(),
+            is_contradicted: events
+                .iter()
+                .any(|event| matches!(event.body, Body::Contradicted { .. })),
         };
         for event in run.events {
             course.caught_steps.apply_event(event, shape);
@@ -174,7 +179,31 @@ impl<'a> Course<'a> {
                 ended: reign.end.as_ref().map_or(course.end, |(at, _)| at.time),
             });
         }
+        if course.is_contradicted {
+            course.reigns = course.reigns.iter().map(|reign| course.by_work(reign)).collect();
+        }
         course
+    }
+
+    /// Returns `reign` as it ends with the last work before the next election or start of its host.
+    fn by_work(&self, &Reign { host, from, .. }: &Reign) -> Reign {
+        let elections = self.reigns.iter().map(|reign| (reign.host, reign.from));
+        let beginnings = elections.chain(self.starts.iter().copied());
+        let next = beginnings
+            .filter(|(own, at)| *own == host && *at > from)
+            .map(|(_, at)| at);
+        let next = next.min().unwrap_or(self.end);
+        let mut work = self.work.get(&host).into_iter().flatten().copied();
+        let until = work.rfind(|at| (from..next).contains(at)).unwrap_or(from);
+        let ends = |(effect, _): &(Effect, &Fault)| matches!(effect, Effect::Killed | Effect::Paused);
+        let is_own = until + self.share(50) < next && !self.hits(host, until, until + self.share(50)).iter().any(ends);
+        Reign {
+            host,
+            from,
+            until,
+            gave_up: is_own.then_some(until),
+            ended: until,
+        }
     }
 
     fn add(&mut self, event: &Event, periods: &FaultPeriods) {
@@ -238,7 +267,7 @@ impl<'a> Course<'a> {
     }
 
     /// Returns `true` if the leader is a program that holds a lock of separate servers, or in a shared folder. The role
-    /// of a database, and one that a command reads from the machine, are not such a lock.
+    /// of a database, an address, and a role that a command reads from the machine are not such a lock.
     pub fn has_lock(&self) -> bool {
         let deploy = &self.plan.deploy;
         let hosts = &self.run.header.hosts;
@@ -247,13 +276,15 @@ impl<'a> Course<'a> {
         (has_servers || !deploy.shared.is_empty())
             && !deploy.has_clients()
             && !self.run.verdicts.iter().any(judges_writes)
-            && deploy.judged_signal().is_none_or(|signal| signal.command.is_none())
+            && deploy
+                .judged_signal()
+                .is_none_or(|signal| signal.command.is_none() && signal.address.is_none())
     }
 
-    /// Returns `false` if the plan observes only the work, so that an idle replica may hold the lock.
+    /// Returns `false` if only the work shows the leaders, so that an idle replica may hold the lock.
     pub fn shows_elections(&self) -> bool {
         let signal = self.plan.deploy.judged_signal();
-        signal.is_none_or(|signal| signal.elected.is_some() || signal.is_sampled())
+        !self.is_contradicted && signal.is_none_or(|signal| signal.elected.is_some() || signal.is_sampled())
     }
 
     /// Returns the longest double work that the checkers have proven.

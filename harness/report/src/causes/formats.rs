@@ -1,5 +1,5 @@
-//! Formats a cause or a doubt for the terminal, for Markdown and for a page. Runs and scorecards share these forms.
-use super::{CauseKind, Diagnosis, Doubt, Sequence};
+//! Formats a cause for the terminal, for Markdown and for a page. Runs and scorecards share these forms.
+use super::{CauseKind, Diagnosis, Sequence};
 use crate::text::{escape_markdown as escape, show_hidden_chars, truncate_text, wrap};
 use maud::{Markup, html};
 
@@ -96,50 +96,6 @@ impl Diagnosis {
             }
             @for setting in &self.settings { p.setting { "With " (with_code(setting)) } }
             p.quiet.setting { "Explanation and example: " code { (self.manual()) } }
-        }
-    }
-}
-
-impl Doubt {
-    /// Returns the names, as in `possible causes: no-expiry, growing-expiry`.
-    pub fn headline(&self) -> String {
-        let ending = if self.names.len() == 1 { "" } else { "s" };
-        truncate_text(&format!("possible cause{ending}: {}", self.names.join(", ")), 200)
-    }
-
-    fn items(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let items = [
-            ("seen", self.evidence.clone()),
-            ("decide", self.decide.clone()),
-            ("rows", self.rows.join(", ")),
-        ];
-        items.into_iter().filter(|(_, text)| !text.is_empty())
-    }
-
-    /// Formats the headline and the sentences, in lines of at most `width` columns.
-    pub fn to_text(&self, width: usize) -> String {
-        let items: String = self
-            .items()
-            .map(|(label, text)| labelled(label, &text, width))
-            .collect();
-        format!("{}\n{items}", wrap(&self.headline(), width))
-    }
-
-    /// Formats the doubt as a section.
-    pub(crate) fn to_markdown(&self) -> String {
-        let item = |(label, text): (&str, String)| format!("- **{label}:** {}\n", escape(&text.replace('`', "")));
-        format!(
-            "### {}\n\n{}\n",
-            escape(&self.headline()),
-            self.items().map(item).collect::<String>()
-        )
-    }
-
-    /// Creates the heading and the sentences.
-    pub(crate) fn to_html(&self) -> Markup {
-        html! {
-            h2 { span.badge.unknown { "undecided" } " " (self.headline()) }
-            @for (label, text) in self.items() { p { b { (label) ": " } (with_code(&text)) } }
         }
     }
 }

@@ -3,11 +3,10 @@
 //! The causes are tried in the order of the catalogue. A cause takes the clues that it explains, so a later one cannot
 //! use them. A limit gets only the runs in which limits explain all harm.
 //!
-//! A run gets a cause only if it shows the fact of a rule itself. Other runs can only rule causes out, or cast doubt: a
-//! fact identifies nothing if a cause that they have shown produces it too.
+//! A cause needs a run that shows the fact of a rule. A mistake that is shown in this way also gets the runs whose
+//! facts all follow from it. Such a fact then identifies no further cause, so one mistake counts once.
 use super::catalogue::{CATALOGUE, Cause, CauseKind, Rule};
 use super::clue::{Clue, Fact, Found};
-use super::doubts::{self, Doubt};
 use super::{Reading, Sequence};
 use serde::{Deserialize, Serialize};
 
@@ -36,34 +35,30 @@ pub struct Diagnosis {
     pub rows: Vec<String>,
 }
 
-/// What some runs tell about the reasons for their anomalies.
+/// What one run tells about the reasons for its anomalies.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Explanation {
-    /// The causes that the runs have shown.
+    /// The causes that the run has shown.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Diagnosis>,
-    /// The evidence that decides no cause.
-    #[serde(rename = "possible_causes", skip_serializing_if = "Vec::is_empty")]
-    pub doubts: Vec<Doubt>,
-    /// The requests before the worst anomaly of a single run, unless a cause has them.
+    /// The requests before the worst anomaly, unless a cause has them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sequence: Option<Sequence>,
 }
 
 /// Returns the causes of the named runs.
-pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
+pub fn diagnose(runs: &[(&str, &Reading)]) -> Vec<Diagnosis> {
     let of_run = |run: usize| runs[run].1.clues.iter().map(move |clue| (run, clue));
     let all: Vec<_> = (0..runs.len()).flat_map(of_run).collect();
     let has = |fact: &Fact| all.iter().any(|(_, clue)| clue.fact == *fact);
     let holds = |rule: &&Rule| rule.needs.iter().all(has) && !rule.unless.iter().any(has);
     let has_only_limits = |run| of_run(run).all(|(_, clue)| !clue.is_harm || goes_with_limit(clue.fact));
     let mut free = all.clone();
-    let mut causes = Vec::new();
-    let mut shown = Vec::<&Cause>::new();
-    let mut explained = Vec::new();
+    let mut shown = Vec::<(&Cause, Diagnosis)>::new();
     for cause in &CATALOGUE.causes {
         let is_decisive = |(run, clue): &Found| {
-            (cause.kind != CauseKind::Limit || has_only_limits(*run)) && !shown.iter().any(|cause| cause.produces(clue))
+            (cause.kind != CauseKind::Limit || has_only_limits(*run))
+                && !shown.iter().any(|(cause, _)| cause.produces(clue))
         };
         let proofs: Vec<_> = cause
             .rules
@@ -85,19 +80,18 @@ pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
         }
         let remedy = if is_idle { &CATALOGUE.idle.remedy } else { &cause.remedy };
         let rows: Vec<_> = own.iter().map(|run| runs[*run].0.to_string()).collect();
-        causes.push(cause.describe(rule, remedy, clue, runs[run].1, rows));
-        if cause.kind == CauseKind::Mistake {
-            shown.push(cause);
-            explained.extend(own.into_iter().filter(|_| !cause.is_latent));
+        shown.push((cause, cause.describe(rule, remedy, clue, runs[run].1, rows)));
+    }
+    free.retain(|(_, clue)| clue.is_harm);
+    for own in free.chunk_by(|a, b| a.0 == b.0) {
+        let row = runs[own[0].0].0.to_string();
+        let explains = |cause: &Cause| own.iter().all(|(_, clue)| cause.produces(clue));
+        let mistake = shown.iter_mut().find(|(cause, _)| explains(cause));
+        if let Some((_, mistake)) = mistake.filter(|(_, mistake)| !mistake.rows.contains(&row)) {
+            mistake.rows.push(row);
         }
     }
-    free.retain(|(run, clue)| clue.is_harm && !explained.contains(run));
-    let doubts = doubts::of(runs, &free, &shown);
-    Explanation {
-        causes,
-        doubts,
-        sequence: None,
-    }
+    shown.into_iter().map(|(_, diagnosis)| diagnosis).collect()
 }
 
 fn goes_with_limit(fact: Fact) -> bool {
@@ -105,9 +99,6 @@ fn goes_with_limit(fact: Fact) -> bool {
         .causes
         .iter()
         .any(|cause| cause.kind == CauseKind::Limit && cause.covers(fact))
-        || CATALOGUE
-            .ambiguity(fact)
-            .is_some_and(|ambiguity| ambiguity.follows_limit)
 }
 
 impl Cause {
@@ -115,9 +106,11 @@ impl Cause {
         self.explains.contains(&fact) || self.rules.iter().any(|rule| rule.shows == fact)
     }
 
-    /// Returns `true` if the cause can lead to a clue that does not identify it.
-    pub(super) fn produces(&self, clue: &Clue) -> bool {
-        self.explains.contains(&clue.fact) && !(self.never_steps_down && clue.has_ended)
+    /// Returns `true` if the cause is a mistake, and can lead to a clue that does not identify it.
+    fn produces(&self, clue: &Clue) -> bool {
+        self.kind == CauseKind::Mistake
+            && self.explains.contains(&clue.fact)
+            && !(self.never_steps_down && clue.has_ended)
     }
 
     fn describe(&self, rule: &Rule, remedy: &str, clue: &Clue, reading: &Reading, rows: Vec<String>) -> Diagnosis {
@@ -125,7 +118,7 @@ impl Cause {
         let settings = self.settings.iter();
         let settings = settings.filter(|(library, _)| CATALOGUE.libraries[*library].fits(&reading.terms.stack));
         let settings = settings.map(|(library, advice)| format!("{library}: {}", fill(advice)));
-        let write = clue.protocol.and_then(|protocol| self.writes.get(&protocol));
+        let write = clue.protocol.and_then(|protocol| self.writes().get(&protocol));
         let neutral = self.without_lock.as_ref().filter(|_| !reading.has_seen_lock);
         let title = neutral
             .and_then(|neutral| neutral.title.as_ref())

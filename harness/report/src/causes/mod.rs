@@ -5,7 +5,7 @@
 //! `catalogue.toml`. Both steps are pure functions of histories and verdicts.
 //!
 //! A wrong cause is worse than none. A clue therefore needs one fault that fits it, and an anomaly that fits no clue
-//! gets no cause. A clue that fits several causes gives a [`Doubt`].
+//! gets no cause. Nor does a clue that fits several causes, unless another run has shown one of them.
 //!
 //! Caveat: a clue shows behaviour, and not code. Mistakes that look the same from outside share a cause. The built-in
 //! protocols in the simulator get none.
@@ -13,7 +13,7 @@ mod catalogue;
 mod caught_writes;
 mod clue;
 mod course;
-mod doubts;
+mod examples;
 mod formats;
 mod grants;
 mod handovers;
@@ -34,7 +34,6 @@ mod vacancies;
 mod writes;
 
 pub use catalogue::{CauseKind, library_patterns, names, page, reference};
-pub use doubts::Doubt;
 pub use formats::labelled;
 pub use matching::{Diagnosis, Explanation, diagnose};
 pub use sequence::Sequence;
@@ -58,8 +57,6 @@ const SIGNALS: &str = "signals";
 pub struct Reading {
     clues: Vec<Clue>,
     terms: Terms,
-    /// Whether a witness has seen the election lock.
-    has_grants: bool,
     /// Whether a witness has seen any lock, such as that of a job.
     has_seen_lock: bool,
     /// Drawing of the run. With keys, it shows the key of the first anomaly.
@@ -154,7 +151,6 @@ impl Reading {
         anomalies.extend(of_locks.iter().map(|numbered| numbered.anomaly));
         Reading {
             clues,
-            has_grants: !course.locks.is_empty(),
             has_seen_lock: !log.grants().is_empty(),
             terms: Terms::of(&course),
             sketch: Some(Sketch::of(&course, &anomalies)),
@@ -215,12 +211,11 @@ pub fn of_run(run: &Run) -> Explanation {
         return Explanation::default();
     }
     let reading = Reading::of(run);
-    let mut found = diagnose(&[("", &reading)]);
-    found.sequence = reading
+    let mut causes = diagnose(&[("", &reading)]);
+    let sequence = reading
         .sequence
-        .filter(|_| found.causes.iter().all(|cause| cause.sequence.is_none()));
-    found.causes.retain(|cause| cause.kind != CauseKind::Advice);
-    found.causes.iter_mut().for_each(|cause| cause.rows.clear());
-    found.doubts.iter_mut().for_each(|doubt| doubt.rows.clear());
-    found
+        .filter(|_| causes.iter().all(|cause| cause.sequence.is_none()));
+    causes.retain(|cause| cause.kind != CauseKind::Advice);
+    causes.iter_mut().for_each(|cause| cause.rows.clear());
+    Explanation { causes, sequence }
 }

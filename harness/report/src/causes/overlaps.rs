@@ -6,7 +6,7 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Reign, SLACK};
 use super::grants;
 use super::sequence::has_race_before;
-use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity};
+use splitbrain_core::{Action, Anomaly, Guarantee, Name, Nanos, Severity};
 
 /// Fewest work lines after a step-down that show more than the end of one unit of work.
 const LATE_LINES: usize = 2;
@@ -164,7 +164,8 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
     if previous.from < started {
         let is_at_start = claim.from - started < course.notice();
         let is_shown = course.shows_elections() && !may_have_lapsed(course, other, claim.from);
-        return (lasts && is_at_start && is_shown)
+        let lacks_grant = lasts || grants::without_grant(course, claim, other).is_some();
+        return (lacks_grant && is_at_start && is_shown)
             .then(|| clue(Fact::ClaimedAfterRestart).lasting(claim.from - started));
     }
     // Only a sampled status shows the return of an old leader as a new reign.
@@ -291,16 +292,13 @@ fn overstay(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     } else if let Some((_, fault)) = find(&[Effect::LosesProcess]) {
         (Fact::LedWithoutProcess, old.until - fault.from, fault)
     } else if let Some(time) = time_in_contact(course, old, new).filter(|_| find(&[Effect::ClockBack]).is_none()) {
-        // Work alone does not show what its replica believes.
-        (
-            if course.shows_elections() {
-                Fact::IgnoredRival
-            } else {
-                Fact::KeptWriting
-            },
-            time,
-            *last,
-        )
+        let fact = match () {
+            () if has_stopped_asking(course, old, last) => Fact::RequestsEnded,
+            // Work alone does not show what its replica believes.
+            () if course.shows_elections() => Fact::IgnoredRival,
+            () => Fact::KeptWriting,
+        };
+        (fact, time, *last)
     } else if let Some((_, fault)) = find(&[Effect::ClockBack]) {
         match is_within_lease(course, old, fault) {
             true => (Fact::Overstayed, Nanos::ZERO, fault),
@@ -313,6 +311,16 @@ fn overstay(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
         (Fact::Overstayed, Nanos::ZERO, *last)
     };
     Some(clue(fact).lasting(time).about(&fault.description))
+}
+
+/// Returns `true` if `old` has repeated a request until `fault` killed the servers, and has then sent nothing but work.
+/// After a kill, no request can still wait for its answer.
+fn has_stopped_asking(course: &Course, old: &Reign, fault: &Fault) -> bool {
+    let own = course.steps.get(&old.host).into_iter().flatten();
+    let own = own.filter(|step| !step.is_work && (old.from + SLACK..old.until).contains(&step.sent));
+    let last = own.map(|step| step.sent).max();
+    let is_kill = matches!(fault.action, Action::Kill { .. }) && !fault.action.hosts().contains(&old.host);
+    is_kill && last.is_some_and(|last| (fault.from - course.lease..fault.to).contains(&last))
 }
 
 /// Returns how long `old` led beside `new` while it ran and reached the servers, if it never stepped down, and if no

@@ -4,10 +4,11 @@
 use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Job, SLACK};
 use super::grants;
+use super::requests;
 use super::sequence::has_race_before;
 use super::serial_numbers;
 use splitbrain_core::steps::StepEvent;
-use splitbrain_core::{Action, Anomaly, Body, FaultKind, Nanos};
+use splitbrain_core::{Action, Anomaly, Body, FaultKind, Nanos, Severity};
 use std::collections::BTreeMap;
 
 /// Number of runs of one job that are read.
@@ -35,9 +36,13 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         .filter(|job| job.key == *key)
         .take(MAX_RUNS)
         .collect();
-    runs.windows(2)
-        .filter_map(|pair| clue(course, pair[0], pair[1]))
-        .collect()
+    let explain = |first: &Job, second: &Job| {
+        let is_violation = anomaly.severity == Severity::Violation;
+        requests::without_server(course, [first.host, second.host], second.from, is_violation)
+            .or_else(|| clue(course, first, second))
+            .or_else(|| read_as_open(course, first, second))
+    };
+    runs.windows(2).filter_map(|pair| explain(pair[0], pair[1])).collect()
 }
 
 /// Returns for how long the worker of `job` has waited for a server, if this has lasted until the job. After a long
@@ -93,6 +98,33 @@ fn deleted_claim(course: &Course, first: &Job, second: &Job) -> Option<Nanos> {
     lasted.filter(|_| first.host != second.host && !has_race_before(course, second.from))
 }
 
+/// Returns a clue if the worker of `second` has read the object of the work, or has begun the transaction of this read,
+/// before `first` was stored. No fault may have delayed either.
+fn read_as_open(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
+    let write_of = |job: &Job| {
+        let own = course.steps.get(&job.host)?;
+        let position = own
+            .iter()
+            .rposition(|step| step.is_work && !step.is_commit() && step.sent <= job.from)?;
+        Some((&own[position], &own[..position]))
+    };
+    let (stored, _) = write_of(first)?;
+    let (write, earlier) = write_of(second)?;
+    let earlier = earlier.iter().rev().take_while(|step| !step.is_work);
+    let read = earlier
+        .clone()
+        .find(|step| step.reads && step.object() == write.object())?;
+    let transaction = earlier.filter(|step| step.in_transaction && step.reads && read.in_transaction);
+    let began = transaction.fold(read.sent, |began, step| began.min(step.sent));
+    let is_undisturbed = |job: &Job| course.hits(job.host, began.min(stored.sent), second.from).is_empty();
+    let clue = Clue {
+        earlier: read.step.clone(),
+        ..Clue::new(Fact::JobReadAsOpen, first.host).beside(second.host, Nanos::ZERO)
+    };
+    let is_race = first.host != second.host && began < stored.ended && second.from <= began + course.share(80);
+    (is_race && is_undisturbed(first) && is_undisturbed(second)).then(|| clue.about(&first.key))
+}
+
 fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     if let Some(frozen) = frozen_in_lock(course, second).filter(|at| *at + course.share(50) <= first.from) {
         let late = second.finished.unwrap_or(second.from) - first.from;
@@ -113,7 +145,7 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     let fact = of_clocks(course, first, second, &hits).or_else(|| match hits.is_empty() {
         true => undisturbed(course, first, second),
         // A write does not show when its job began or ended.
-        false if course.shape.starting_write().is_some() => Some(Fact::JobWrittenTwice),
+        false if course.shape.starting_write().is_some() => Some(Fact::JobRepeatedAfterFault),
         false if outlasts(first, second) => while_running(course, first, second, &hits),
         false => after_fault(course, first, second, &hits),
     });

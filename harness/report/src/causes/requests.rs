@@ -2,10 +2,10 @@
 //!
 //! If writes are the only signal, the end of a reign is no step-down, so the clues of [`super::overlaps`] do not apply.
 use super::clue::{Clue, Fact};
-use super::course::{Course, Effect, Reign, SLACK};
+use super::course::{Course, Effect, Fault, Reign, SLACK};
 use super::grants;
-use splitbrain_core::writes::WriteEvent;
-use splitbrain_core::{Anomaly, Name, Nanos, Severity};
+use splitbrain_core::writes::{WriteEvent, WriteOutcome};
+use splitbrain_core::{Action, Anomaly, Name, Nanos, Severity};
 
 /// Returns a clue if `host` has acted shortly after a pause or after the loss of its lock, and then stopped.
 fn brief(course: &Course, host: Name, other: Name, (from, to): (Nanos, Nanos)) -> Option<Clue> {
@@ -22,6 +22,36 @@ fn brief(course: &Course, host: Name, other: Name, (from, to): (Nanos, Nanos)) -
         .any(|at| (noticed..noticed + course.notice()).contains(at));
     let clue = Clue::new(fact, host).beside(other, to - since).lasting(to - since);
     (!goes_on).then(|| clue.about(&fault.description))
+}
+
+/// Returns a clue if two hosts have worked at `time`, although a server that they otherwise ask first has accepted no
+/// request of either since its fault. One of them can still have had the lock, unless a whole lease has passed.
+pub(super) fn without_server(course: &Course, hosts: [Name; 2], time: Nanos, is_violation: bool) -> Option<Clue> {
+    let is_lost = |fault: &Fault, host: Name, server: Name| {
+        let own = course.steps.get(&host).into_iter().flatten();
+        let (work, others): (Vec<_>, Vec<_>) = own
+            .filter(|step| step.to == Some(server))
+            .partition(|step| step.is_work);
+        let mut accepted = others
+            .iter()
+            .filter(|step| !step.reads && step.outcome == WriteOutcome::Ok);
+        let last = accepted.rfind(|step| step.sent <= time);
+        work.is_empty() && last.is_some_and(|step| step.sent <= fault.from)
+    };
+    let fault = course.faults.iter().find(|fault| {
+        let is_down = matches!(
+            fault.action,
+            Action::Kill { .. } | Action::Pause { .. } | Action::Terminate { .. }
+        );
+        let since = fault.from + if is_violation { Nanos::ZERO } else { course.lease };
+        let mut servers = fault.action.hosts().iter();
+        is_down
+            && (since..=fault.to + course.notice()).contains(&time)
+            && course.effect(fault, hosts[0]) != Some(Effect::LosesServer)
+            && servers.any(|server| hosts.iter().all(|host| is_lost(fault, *host, *server)))
+    })?;
+    let clue = Clue::new(Fact::WorkedWithoutServer, hosts[0]).beside(hosts[1], Nanos::ZERO);
+    (hosts[0] != hosts[1]).then(|| clue.lasting(time - fault.from).about(&fault.description))
 }
 
 /// Returns the clue of a wrong token or of a late write.

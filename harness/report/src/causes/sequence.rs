@@ -8,11 +8,12 @@ use splitbrain_core::Body;
 use splitbrain_core::steps::{Disturbance, StepEvent};
 use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos};
+use std::ops::RangeInclusive;
 
 const MAX_MESSAGES: usize = 12;
 const MAX_REPLICAS: usize = 3;
 /// Maximum number of characters of a text. A stored scorecard can contain any.
-const MAX_TEXT: usize = 44;
+const MAX_TEXT: usize = 36;
 
 /// What replicas have sent and done, in order of time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -144,7 +145,31 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     messages
 }
 
-/// Returns the begins and the ends of turns among the evidence of `anomaly`.
+/// Returns the requests of `host` in a period that change something or take a lock. The work has messages of its own.
+fn changes(course: &Course, host: Name, period: RangeInclusive<Nanos>) -> impl Iterator<Item = Message> {
+    let own = course.steps.get(&host).into_iter().flatten();
+    let decides = |step: &&StepEvent| step.is_commit() || step.is_lock_call() || !(step.reads || step.is_work);
+    let own = own.filter(move |step| period.contains(&step.sent)).filter(decides);
+    own.map(move |step| request(host, step))
+}
+
+/// Returns the last change of each host of `anomaly` on the object with which `winner` has won at `time`. This is the
+/// release of the lock, or its last renewal.
+fn releases(course: &Course, anomaly: &Anomaly, winner: Name, time: Nanos) -> Vec<Message> {
+    let accepted = |host: Name| {
+        let own = course.steps.get(&host).into_iter().flatten().rev();
+        own.filter(move |step| step.sent <= time && step.outcome == WriteOutcome::Ok && !step.is_work)
+    };
+    let won = accepted(winner).find(|step| !step.reads && time <= step.sent + course.share(20));
+    let last = |host: &Name| {
+        let step = accepted(*host).find(|step| !step.reads && Some(step.object()) == won.map(StepEvent::object))?;
+        (time <= step.sent + course.notice()).then(|| request(*host, step))
+    };
+    let rivals = anomaly.hosts.iter().filter(|host| **host != winner);
+    rivals.filter_map(last).collect()
+}
+
+/// Returns the begins and the writes among the evidence of `anomaly`, with the requests between them and the commits.
 fn turns(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     let events = anomaly
         .evidence
@@ -157,7 +182,14 @@ fn turns(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
                 Some((_, answered)) => (answered, begin.text.as_str(), "answered"),
                 None => (event.time, "begins its turn", ""),
             },
-            Body::Wrote(_, write) => (write.ended, write.kind.as_str(), "accepted"),
+            Body::Wrote(_, write) if write.is_accepted() => {
+                let time = if write.committed.is_some() {
+                    write.sent
+                } else {
+                    write.ended
+                };
+                (time, write.kind.as_str(), "accepted")
+            }
             Body::Job { .. } => (event.time, "works", ""),
             _ => return None,
         };
@@ -166,7 +198,20 @@ fn turns(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
             ..note(time, host, text)
         })
     };
-    events.filter_map(message).collect()
+    let mut messages: Vec<_> = events.clone().filter_map(message).collect();
+    for (host, write) in events.clone().filter_map(Event::write) {
+        let begins = events.clone().filter_map(|event| match &event.body {
+            Body::TurnBegan(own, begin) if *own == host => Some(begin.during?.1),
+            _ => None,
+        });
+        // The statement that checks a token precedes the write in its transaction.
+        let own = course.steps.get(&host).into_iter().flatten().rev();
+        let earlier = own.skip_while(|step| step.sent > write.sent);
+        let transaction = earlier.take_while(|step| step.in_transaction && !step.is_commit());
+        let began = begins.chain(transaction.map(|step| step.sent)).min();
+        messages.extend(changes(course, host, began.unwrap_or(write.sent)..=write.ended));
+    }
+    messages
 }
 
 impl Sequence {
@@ -181,7 +226,8 @@ impl Sequence {
             let since = first.unwrap_or(anomaly.from - course.notice());
             (since..=anomaly.from + SLACK).contains(&time) && (first.is_some() || anomaly.hosts.contains(&host))
         };
-        if course.shape.is_turns() && anomaly.guarantee.family() == Guarantee::ExclusiveWork {
+        let family = anomaly.guarantee.family();
+        if family == Guarantee::OrderedEffects || (course.shape.is_turns() && family == Guarantee::ExclusiveWork) {
             messages.extend(turns(course, anomaly));
         }
         let mut wins = Vec::new();
@@ -214,6 +260,11 @@ impl Sequence {
         messages.extend(race);
         for (host, time, text) in wins {
             messages.extend(requests_before(course, host, time).into_iter().filter(|_| !has_race));
+            messages.extend(
+                releases(course, anomaly, host, time)
+                    .into_iter()
+                    .filter(|_| !has_race && first.is_none()),
+            );
             messages.push(note(time, host, text));
         }
         messages.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));

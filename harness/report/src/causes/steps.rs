@@ -118,6 +118,7 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
         _ if lock.is_some() && !keep_failing && !super::grants::all_expire(course) => Fact::CrashedInLock,
         _ if catch.fault.then.is_some() => return None,
         Disturbance::Crash if is_vacancy && earlier?.may_change() => Fact::CrashedBetweenSteps,
+        Disturbance::NoAnswer if request.reads => (follows && is_own).then_some(Fact::WentOnWithoutAnswer)?,
         Disturbance::NoAnswer if (is_vacancy && !has_lasting_lock) || (follows && is_own) => Fact::HarmedByLostAnswer,
         _ if !follows || is_refused || rival.is_none() || (is_own && catch.is_held_work(course.lease)) => return None,
         Disturbance::LateAnswer if is_own && request.reads => Fact::ActedOnOldRead,

@@ -2,6 +2,7 @@
 
 use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault};
+use super::requests;
 use splitbrain_core::{Action, Anomaly, Name, Nanos, Severity};
 
 /// Returns the fault that has held up `host` for most of a lease, during the anomaly or shortly before it.
@@ -50,8 +51,11 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
             false => Fact::TurnLongerThanLease,
         };
         return Some(clue(fact, a, b).lasting(time));
-    } else if anomaly.severity == Severity::Violation {
-        return None;
+    }
+    let is_violation = anomaly.severity == Severity::Violation;
+    let unlocked = requests::without_server(course, [a, b], anomaly.to, is_violation);
+    if unlocked.is_some() || is_violation {
+        return unlocked;
     }
     let delayed = [(a, b), (b, a)].into_iter().find_map(|(host, other)| {
         let (time, fault) = long_delay(course, host, anomaly)?;

@@ -208,7 +208,7 @@ fn without_jobs(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         .find(is_crash)
         .filter(|_| !grants::all_expire(course))
     {
-        return clue(Fact::JobsEndedWithCrash, crash.from, crash);
+        return clue(Fact::LockOutlivedHolder, crash.from, crash);
     }
     let (effect, fault) = *course.hits(last.host, last.from, anomaly.to).first()?;
     let is_of_all = course.candidates().all(|host| course.effect(fault, host).is_some());

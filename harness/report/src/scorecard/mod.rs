@@ -7,7 +7,7 @@ pub use comparison::{Comparison, compare};
 pub use page::{render_html, table_html};
 pub use steps::{StepGrid, StepTrial};
 
-use crate::causes::{CauseKind, Diagnosis, Doubt, Explanation, Reading, Sketch, diagnose};
+use crate::causes::{CauseKind, Diagnosis, Reading, Sketch, diagnose};
 use crate::junit::{CaseStatus, TestCase, suite_xml};
 use crate::markdown::table;
 use crate::text::{escape_markdown as escape, format_count, plural, show_hidden_chars};
@@ -33,9 +33,6 @@ pub struct Scorecard {
     /// Why rows have failed. The worst cause is first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Diagnosis>,
-    /// The evidence that fits several causes.
-    #[serde(default, rename = "possible_causes", skip_serializing_if = "Vec::is_empty")]
-    pub doubts: Vec<Doubt>,
     /// One row for each scenario, and for each role or process to which it applies.
     pub rows: Vec<Row>,
     /// The trials of the steps. Only those with a finding or without a verdict also have a row.
@@ -287,16 +284,17 @@ impl Scorecard {
         if self.title.is_empty() { &self.name } else { &self.title }
     }
 
-    /// Sets the causes. `readings` has one element for each row.
+    /// Sets the causes. `readings` has one element for each row. A row without a verdict shows nothing.
     pub fn diagnose(&mut self, readings: Vec<Reading>) {
-        let charged = |(row, reading): (&Row, Reading)| match row.seen() > RowResult::Survived {
-            true => reading,
-            false => reading.without_harm(),
+        let charged = |(row, reading): (&Row, Reading)| match row.result {
+            RowResult::NotRun | RowResult::Unknown => Reading::default(),
+            RowResult::Survived => reading.without_harm(),
+            RowResult::Hazard | RowResult::Violation => reading,
         };
         let readings: Vec<_> = self.rows.iter().zip(readings).map(charged).collect();
         let mut runs: Vec<_> = self.rows.iter().zip(&readings).collect();
         runs.sort_by_key(|(row, _)| Reverse((row.fails, row.seen())));
-        let Explanation { mut causes, doubts, .. } = diagnose(
+        let mut causes = diagnose(
             &runs
                 .iter()
                 .map(|(row, reading)| (row.scenario.as_str(), *reading))
@@ -309,7 +307,6 @@ impl Scorecard {
             (cause.kind == CauseKind::Advice, Reverse(worst), cause.kind, needs_step)
         });
         self.causes = causes;
-        self.doubts = doubts;
     }
 
     /// Returns the rows of a cause. The first one has its evidence.
@@ -482,8 +479,7 @@ impl Scorecard {
             let command = self.rows_of(cause).find_map(|row| row.command.as_ref());
             text.extend(command.map(|command| format!("Repeat:\n\n    {}\n\n", show_hidden_chars(command))));
         }
-        text.extend(self.doubts.iter().map(Doubt::to_markdown));
-        text += if self.causes.is_empty() && self.doubts.is_empty() {
+        text += if self.causes.is_empty() {
             ""
         } else {
             "### Scenarios\n\n"
@@ -521,8 +517,6 @@ impl Scorecard {
             let lines = lines.filter(|(_, text)| !text.is_empty());
             let lines = lines.map(|(name, text)| format!("{name}: {}\n", show_hidden_chars(&text)));
             let causes = self.causes_of(row).map(|cause| cause.to_text(JUNIT_WIDTH));
-            let doubts = self.doubts.iter().filter(|doubt| doubt.rows.contains(&row.scenario));
-            let causes = causes.chain(doubts.map(|doubt| doubt.to_text(JUNIT_WIDTH)));
             let headline = self.causes_of(row).next().map(|cause| cause.headline() + ". ");
             TestCase {
                 name: row.scenario.clone(),
@@ -633,12 +627,6 @@ mod tests {
                 rows: vec!["two".into()],
                 ..Diagnosis::default()
             }],
-            doubts: vec![Doubt {
-                names: vec!["wall-clock".into(), "<img>\u{1b}".into()],
-                decide: "Look at the lock <img>\u{1b}".into(),
-                rows: vec!["four".into()],
-                ..Doubt::default()
-            }],
             ..Scorecard::default()
         };
         for text in [card.to_markdown(), card.to_junit_xml(), render_html(&card, &|_| None)] {
@@ -648,8 +636,6 @@ mod tests {
                 "2.0 to 2.4 s",
                 "-0.7 s",
                 "two leaders",
-                "possible causes",
-                "Look at the lock",
             ] {
                 assert!(text.contains(expected), "{expected}: {text}");
             }

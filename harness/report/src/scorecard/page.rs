@@ -104,7 +104,6 @@ pub fn table_html(card: &Scorecard, link: Link) -> Markup {
     html! {
         @if let Some(text) = &card.unchecked { p.warning { (truncate_text(text, 400)) } }
         @for cause in &card.causes { (cause_html(card, cause, link)) }
-        @for doubt in &card.doubts { article.card.cause { div { (doubt.to_html()) } } }
         @if !unexplained.is_empty() && has_sketches {
             p.warning {
                 "No cause is known for " (plural(unexplained.len() as u64, "row", "rows")) ". The report of a row "

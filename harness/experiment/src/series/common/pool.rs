@@ -46,7 +46,6 @@ impl Hosts {
                 self.unconfirmed.push(Unconfirmed {
                     kind: found.kind.clone(),
                     title: found.title.clone(),
-                    causes: run.causes(),
                     is_of_group,
                 });
             }
@@ -231,18 +230,14 @@ pub fn run_on_hosts(
             } => (scenario.as_str(), *has_previews),
             _ => ("", false),
         };
-        let announce = |finding: &Finding, causes: &[String]| {
-            runs.harness.report(Progress::Unconfirmed {
-                scenario,
-                finding,
-                causes,
-            });
+        let announce = |finding: &Finding| {
+            runs.harness.report(Progress::Unconfirmed { scenario, finding });
         };
-        // The first finding of a scorecard is shown while its run is active. A cause needs the whole run.
+        // The first finding of a scorecard is shown while its run is active.
         let view: Viewer = &|preview| {
             let first = own_findings(preview, fails_from).next();
             let is_late = has_previewed.fetch_or(first.is_some(), Ordering::Relaxed);
-            first.filter(|_| !is_late).inspect(|finding| announce(finding, &[]));
+            first.filter(|_| !is_late).inspect(|finding| announce(finding));
             first.is_none() && !is_late
         };
         let run = runs.try_on_hosts(plan, stop, has_previews.then_some(view));
@@ -258,7 +253,7 @@ pub fn run_on_hosts(
         };
         if !matches!(purpose, Purpose::Row { .. }) {
             let doubtful = own_findings(&run, fails_from).find(|found| run.observation.doubtful.contains(&found.kind));
-            doubtful.inspect(|finding| announce(finding, &run.causes()));
+            doubtful.inspect(|finding| announce(finding));
         }
         Ok(Some(match purpose {
             Purpose::Row { .. } => confirmer.confirm_row(plan, run, fresh)?,

@@ -52,8 +52,6 @@ pub struct Unconfirmed {
     pub kind: FindingKind,
     /// Title of the anomaly.
     pub title: String,
-    /// Headlines of the causes in its run.
-    pub causes: Vec<String>,
     /// Whether several rows have shared the run. Their own runs can refute the finding.
     #[serde(skip)]
     pub(crate) is_of_group: bool,
@@ -61,8 +59,7 @@ pub struct Unconfirmed {
 
 impl std::fmt::Display for Unconfirmed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "unconfirmed {}: {}", self.kind, self.title)?;
-        self.causes.iter().try_for_each(|cause| write!(f, "; {cause}"))
+        write!(f, "unconfirmed {}: {}", self.kind, self.title)
     }
 }
 

@@ -89,7 +89,7 @@ impl FinishedRun {
 
     /// Returns the headlines of the causes of the findings.
     pub fn causes(&self) -> Vec<String> {
-        let all = diagnose(&[("", &self.reading)]).causes.into_iter();
+        let all = diagnose(&[("", &self.reading)]).into_iter();
         all.filter(|cause| cause.kind != CauseKind::Advice)
             .map(|cause| cause.headline())
             .collect()

@@ -36,7 +36,6 @@ use rows::{Attempt, Charges};
 use sharing::Family;
 use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Severity, seed};
-use splitbrain_report::causes::{CauseKind, Diagnosis};
 use splitbrain_report::scorecard::{Change, Row, RowResult, Scorecard};
 use splitbrain_search::scenario::trials::{STEPS, Trial};
 use splitbrain_search::scenario::{Case, Scenario};
@@ -111,8 +110,6 @@ pub struct Card<'a> {
     group_size: usize,
     /// Shortest real time that a cluster in `local` has needed before its faults.
     local_start: Option<Nanos>,
-    /// Names of the causes that were reported.
-    causes: BTreeSet<String>,
     /// Why the scorecard has ended before its last row, unless its time was over.
     ended_early: Option<&'static str>,
     began: Instant,
@@ -228,7 +225,6 @@ impl<'a> Card<'a> {
             ends_if_void: false,
             group_size: 1,
             local_start: None,
-            causes: BTreeSet::new(),
             ended_early: None,
             began: Instant::now(),
             seconds: 0.0,
@@ -532,19 +528,6 @@ impl<'a> Card<'a> {
         let rows = now.into_iter().map(|index| (index, self.row(index)));
         let own = rows.filter(|(index, row)| self.entries[*index].has_own_row(row));
         own.map(|(_, row)| row).collect()
-    }
-
-    /// Returns the mistakes and the limits that the reported rows are the first to show.
-    pub fn take_new_causes(&mut self) -> Vec<Diagnosis> {
-        if !self.news.is_empty() {
-            return Vec::new();
-        }
-        let mut card = Scorecard::default();
-        card.rows = (0..self.entries.len()).map(|index| self.row(index)).collect();
-        self.diagnose(&mut card);
-        card.causes
-            .retain(|cause| cause.kind != CauseKind::Advice && self.causes.insert(cause.name.clone()));
-        card.causes
     }
 
     fn diagnose(&self, card: &mut Scorecard) {

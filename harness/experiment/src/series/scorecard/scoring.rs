@@ -75,9 +75,6 @@ impl<'a> Scoring<'a> {
         for row in self.card.take_news() {
             runs.harness.report(Progress::ScenarioEnded { row: &row });
         }
-        for cause in self.card.take_new_causes() {
-            runs.harness.report(Progress::Diagnosed(&cause));
-        }
     }
 
     /// A finding of the group counts for the series, even if none of its rows shows it alone. A failure does not.

@@ -590,7 +590,6 @@ fn only_an_unconfirmed_finding_that_would_fail_keeps_a_search_from_succeeding() 
             let of_group = crate::Unconfirmed {
                 kind: open.unconfirmed[0].kind.clone(),
                 title: String::new(),
-                causes: Vec::new(),
                 is_of_group: true,
             };
             assert_eq!(

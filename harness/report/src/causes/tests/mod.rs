@@ -163,25 +163,15 @@ fn story() -> Story {
     Story::new(SIGNAL)
 }
 
-fn explain(stories: impl IntoIterator<Item = Story>) -> Explanation {
+fn causes(stories: impl IntoIterator<Item = Story>) -> Vec<Diagnosis> {
     let readings: Vec<_> = stories.into_iter().map(Story::read).collect();
     diagnose(&["a", "b", "c"].into_iter().zip(&readings).collect::<Vec<_>>())
 }
 
-fn causes(stories: impl IntoIterator<Item = Story>) -> Vec<Diagnosis> {
-    explain(stories).causes
-}
-
-/// Returns the causes with their rows, and then the possible ones with a question mark.
+/// Returns the causes with their rows.
 fn by_row(stories: impl IntoIterator<Item = Story>) -> String {
-    let Explanation { causes, doubts, .. } = explain(stories);
-    let causes = causes
-        .iter()
-        .map(|cause| format!("{}: {}", cause.rows.concat(), cause.name));
-    let doubts = doubts
-        .iter()
-        .map(|doubt| format!("{}: {}?", doubt.rows.concat(), doubt.names.join(" ")));
-    causes.chain(doubts).collect::<Vec<_>>().join("; ")
+    let describe = |cause: &Diagnosis| format!("{}: {}", cause.rows.concat(), cause.name);
+    causes(stories).iter().map(describe).collect::<Vec<_>>().join("; ")
 }
 
 fn named(stories: impl IntoIterator<Item = Story>) -> String {
@@ -233,19 +223,11 @@ fn the_catalogue_is_complete() {
             assert!(!text.contains('{'), "{}: {text}", cause.name);
         }
         let page = page(&cause.name).unwrap();
-        assert!(!cause.rules.is_empty() && page.contains(&cause.right) && cause.wrong != cause.right);
+        let right = examples::counterparts(&cause.example, &cause.wrong);
+        let is_shown = |definition: &&str| page.contains(definition) && cause.wrong.trim() != *definition;
+        assert!(!cause.rules.is_empty() && right.iter().all(is_shown), "{}", cause.name);
+        assert_eq!(right.len(), cause.wrong.split("\n\n").count(), "{}", cause.name);
         assert_eq!(names().filter(|name| *name == cause.name).count(), 1);
-        for fact in cause.explains.iter().copied() {
-            assert!(
-                CATALOGUE.ambiguity(fact).is_some() || CATALOGUE.identified_by(fact).is_some(),
-                "{fact:?}"
-            );
-        }
-    }
-    for ambiguity in &CATALOGUE.ambiguities {
-        assert!(ambiguity.possible.iter().all(|name| page(name).is_some()));
-        assert_eq!(ambiguity.possible.len() > 1, ambiguity.decide.is_some());
-        assert!(!Terms::default().fill(&ambiguity.evidence, Some(&clue)).contains('{'));
     }
     assert!(library_patterns().all(|(name, _)| CATALOGUE.libraries[name].fits(&name.to_lowercase())));
 }
@@ -302,10 +284,7 @@ fn rows_that_pass_decide_between_causes() {
     let set_back = || silence(13.2).fault(clock("c1", "-1h"), 5.1, 13.0);
     assert_eq!(named([set_back()]), "");
     assert_eq!(named([set_back(), silence(6.5)]), "wall-clock");
-    assert_eq!(
-        by_row([set_back(), silence(13.2)]),
-        "b: no-deadline; a: no-deadline wall-clock notices-late?"
-    );
+    assert_eq!(by_row([set_back(), silence(13.2)]), "ba: no-deadline");
     let errors = story().fault(act("kill", "s1"), 5.0, 13.0).leads("c1", 1.0, 5.5);
     assert_eq!(named([silence(13.2), errors]), "no-timeout");
     let without_fault = story().handover(30.0);
@@ -328,6 +307,18 @@ fn a_reign_that_may_have_had_no_grant_says_nothing_about_its_end() {
         "never-notices"
     );
     assert_eq!(named([story().fault(dns, 0.5, 9.0).handover(30.0)]), "");
+}
+
+#[test]
+fn a_contradicted_step_down_selects_no_cause() {
+    let isolated = || {
+        let work = |story: Story, time| story.says(f64::from(time), "c1", "worked", json!({"line": ""}));
+        let story = (2..14).fold(story().fault(cut("c1"), 5.0, 12.9).handover(6.5), work);
+        story.shows(Guarantee::ExclusiveWork, &["c1", "c2"], 7.0, 13.0)
+    };
+    assert_eq!(named([isolated()]), "works-after-loss");
+    let contradicted = isolated().says(10.0, "c1", "contradicted", json!({"line": ""}));
+    assert_eq!(named([contradicted]), "no-deadline");
 }
 
 #[test]
@@ -374,7 +365,7 @@ fn a_vacancy_has_a_cause_only_if_the_lock_is_known_to_be_free_or_taken() {
     );
     let restarted =
         vacant(act("kill", "c1"), Guarantee::Recovery).says(20.0, "c1", "started", json!({"incarnation": 2}));
-    assert_eq!(by_row([restarted]), "a: no-expiry growing-expiry?");
+    assert_eq!(by_row([restarted]), "");
     let mut only_work = vacant(act("kill", "c1"), Guarantee::Recovery);
     only_work.observe = "work = 'billed'";
     assert_eq!(
@@ -447,7 +438,7 @@ fn the_end_of_the_first_run_tells_why_a_job_ran_again() {
     };
     for (fault, finished, again, expected) in [
         (act("terminate", "c1"), Some(6.0), 5.2, "a: early-release"),
-        (act("terminate", "c1"), Some(8.0), 6.3, "a: early-release no-renewal?"),
+        (act("terminate", "c1"), Some(8.0), 6.3, ""),
         (act("terminate", "c1"), None, 5.2, "a: job-interrupted"),
         (clock("c2", "+1h"), Some(6.0), 5.2, "a: compares-clocks"),
         (clock("s1", "+1h"), Some(6.0), 5.2, "a: server-forgets"),
@@ -455,22 +446,14 @@ fn the_end_of_the_first_run_tells_why_a_job_ran_again() {
         (cut("c1"), Some(5.5), 6.3, "a: result-not-recorded"),
         (act("kill", "s1"), None, 9.5, "a: result-not-recorded"),
         (act("kill", "s1"), Some(5.5), 6.3, ""),
-        (
-            act("kill", "c1"),
-            Some(4.3),
-            6.3,
-            "a: result-not-recorded job-interrupted job-lock-too-short?",
-        ),
+        (act("kill", "c1"), Some(4.3), 6.3, ""),
     ] {
         assert_eq!(by_row([twice(fault.clone(), finished, again)]), expected, "{fault}");
     }
     let later = run(twice(cut("c1"), Some(9.5), 6.3), "c1", "8", 12.0, None).job("c2", 12.5, "8");
     let mut later = later.shows(Guarantee::ExactlyOnce, &["c1", "c2"], 12.0, 12.5);
     later.anomalies[1].evidence.reverse();
-    assert_eq!(
-        by_row([later]),
-        "a: job-outlives-lock; a: foreign-release job-lock-too-short?"
-    );
+    assert_eq!(by_row([later]), "a: job-outlives-lock");
 }
 
 #[test]
@@ -495,10 +478,7 @@ fn a_job_that_two_hosts_start_at_once_is_a_race_only_if_it_is_an_exception() {
     assert_eq!(found(jobs(20..21, 0.5)), "");
     assert_eq!(found(jobs(2..30, 0.01)), "a: job-not-locked");
     assert_eq!(found(paused(jobs(17..21, 0.01))), "");
-    assert_eq!(
-        found(paused(jobs(17..30, 0.01))),
-        "a: works-after-loss never-notices no-deadline?"
-    );
+    assert_eq!(found(paused(jobs(17..30, 0.01))), "");
 }
 
 #[test]

@@ -177,7 +177,7 @@ fn work_without_an_election_needs_a_host_that_never_had_the_lock() {
 }
 
 #[test]
-fn a_row_does_not_get_the_cause_of_another_row() {
+fn a_row_gets_the_cause_of_another_row_only_if_its_facts_follow_from_it() {
     let foreign = || {
         let story = story().leads("c1", 1.0, 9.0).holds("c2", 7.0, 7.0);
         story
@@ -187,7 +187,7 @@ fn a_row_does_not_get_the_cause_of_another_row() {
     let isolated = |step_down| by_row([foreign(), story().fault(cut("c1"), 5.0, 13.0).handover(step_down)]);
     assert_eq!(isolated(13.2), "a: foreign-renewal; b: no-deadline");
     assert_eq!(isolated(18.0), "a: foreign-renewal; b: no-timeout");
-    assert_eq!(isolated(30.0), "a: foreign-renewal; b: foreign-renewal never-notices?");
+    assert_eq!(isolated(30.0), "ab: foreign-renewal");
 }
 
 #[test]
@@ -206,10 +206,7 @@ fn a_missing_takeover_has_a_cause_only_if_the_witness_shows_it() {
             .lock(1.0, "granted", "c1", json!({"session": true, "ttl": null}))
     };
     let free = || frozen().watched().holds("c1", 1.0, 5.0).expires("c1", 8.0);
-    assert_eq!(
-        by_row([frozen()]),
-        "a: no-expiry growing-expiry lock-outlives-contact never-campaigns-again?"
-    );
+    assert_eq!(by_row([frozen()]), "");
     assert_eq!(by_row([session("postgres")]), "a: lock-outlives-contact");
     assert_eq!(by_row([session("zookeeper")]), "");
     assert_eq!(by_row([free()]), "a: never-campaigns-again");

@@ -37,10 +37,7 @@ fn the_end_of_the_writes_is_no_step_down() {
             .shows(Guarantee::ExclusiveWork, &["c1", "c2"], 11.0, 29.0)
     };
     assert_eq!(by_row([story(WITH_LOG)]), "a: works-after-loss");
-    assert_eq!(
-        by_row([story(ONLY_WRITES)]),
-        "a: works-after-loss never-notices no-deadline?"
-    );
+    assert_eq!(by_row([story(ONLY_WRITES)]), "");
 }
 
 #[test]

@@ -1,0 +1,43 @@
+"""Compares the causes that Splitbrain names with the mistake of a case. A cause is right if its remedy removes it."""
+
+import json
+from pathlib import Path
+
+from cases import Case
+
+UNGUARDED = {"turn-not-locked", "job-not-locked", "claim-not-atomic", "check-then-act"}
+EARLY_RELEASE = UNGUARDED | {"change-in-two-steps", "job-lock-too-short"}
+RIGHT: dict[str, set[str]] = {
+    "none": set(),
+    "no-lock": UNGUARDED,
+    "own-lock": UNGUARDED,
+    "ignores-refusal": UNGUARDED | {"works-without-lock"},
+    "release-before-write": EARLY_RELEASE,
+    "release-before-commit": EARLY_RELEASE,
+    "read-before-lock": UNGUARDED,
+    "early-snapshot": UNGUARDED,
+    "fails-open": {"leads-without-server"},
+    "short-lease": {"no-renewal", "turn-outlives-lock", "job-lock-too-short", "job-not-locked"},
+    "blind-retry": {"retry-repeats-job"},
+}
+
+
+def named(folder: Path) -> dict[str, str]:
+    """Returns the kind of each cause in the result of `run` or `test`."""
+    result = json.loads((folder / "result.json").read_text())
+    return {cause["name"]: cause["kind"] for cause in result.get("scorecard", result).get("causes", [])}
+
+
+def right(case: Case) -> set[str]:
+    """A write without a condition is unfenced in each program."""
+    is_fenced = case.write in ("optimistic", "idempotency-key")
+    return RIGHT[case.mistake] | (set() if is_fenced else {"unfenced-write"})
+
+
+def wrong(case: Case, folder: Path) -> list[str]:
+    return [name for name, kind in named(folder).items() if kind == "mistake" and name not in right(case)]
+
+
+def is_explained(case: Case, folder: Path) -> bool:
+    """A correct program breaks its invariant only through a limit."""
+    return any(name in right(case) or case.mistake == "none" for name in named(folder))
