@@ -13,7 +13,7 @@ use splitbrain_core::deploy::SYSTEM_NAME;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::{Environment, Plan};
 use splitbrain_experiment::asking::{Hints, Pick, Question};
-use splitbrain_experiment::plan_file::{read_without_kinds, shell_quote};
+use splitbrain_experiment::plan_file::{plan_beside, read_without_kinds, shell_quote};
 use splitbrain_experiment::{Discovery, Harness, Program, Progress};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -381,6 +381,14 @@ fn draft(args: &InitArgs) -> Result<Plan, Failure> {
         Some(path) => read_without_kinds(path)?,
         None => Plan::new(SYSTEM_NAME, Environment::Local),
     };
+    let beside = args.plan.as_deref().and_then(plan_beside);
+    if let Some(beside) = beside.filter(|beside| beside.canonicalize().ok() != args.output.canonicalize().ok()) {
+        let beside = beside.display();
+        say(&format!(
+            "The new plan takes the settings of {beside}, but not its signal. To keep both, name that file."
+        ));
+        plan.deploy.programs_mut().for_each(|program| program.observe = None);
+    }
     if plan.system != SYSTEM_NAME {
         let remedy = "give the command of your program after --, or a plan with [deploy.candidate]";
         return Err(Failure::usage_error(format!("the plan starts no program: {remedy}")));

@@ -3,6 +3,7 @@
 use crate::backends;
 use crate::error::Error;
 use crate::harness::registry::Registry;
+pub use crate::plans::compose_plan::plan_beside;
 pub use crate::plans::plan_text::scale_default_times;
 use crate::plans::plan_text::{self, split_version, system_name};
 use crate::plans::text_file::{self, expand_home};

@@ -1,7 +1,6 @@
 //! What a harness reports while it works.
 use crate::harness::shard::Shard;
 use splitbrain_core::{Event, Nanos, Plan};
-use splitbrain_report::causes::Diagnosis;
 use splitbrain_report::matrix::Cell;
 use splitbrain_report::scorecard::Row;
 use splitbrain_search::statistics::ReproductionRate;
@@ -74,8 +73,6 @@ pub enum Progress<'a> {
         scenario: &'a str,
         /// The anomaly.
         finding: &'a Finding,
-        /// Headlines of its causes.
-        causes: &'a [String],
     },
     /// A run of a scenario has ended.
     #[non_exhaustive]
@@ -219,8 +216,6 @@ pub enum Progress<'a> {
     JobStarted,
     /// The plan of the step `SearchStarted`, which follows.
     Starting(&'a Plan),
-    /// A row of a scorecard is the first to show this cause.
-    Diagnosed(&'a Diagnosis),
     /// Before the first run, other programs keep this number of processors busy.
     Busy(f64),
     /// The state of a scorecard. This step is reported several times per second.

@@ -153,7 +153,8 @@ impl Discovery {
         program.observe = None;
         if let Some(signal) = self.signal() {
             let mut observe = signal.observe.clone();
-            observe.guessed = observe.elected.is_some() && !signal.has_keys() && !self.finding.repeats_election;
+            let is_contradicted = self.finding.repeats_election || signal.works_after_step_down;
+            observe.guessed = observe.elected.is_some() && !signal.has_keys() && !is_contradicted;
             // For writes, the default is at least the failure timeout.
             if observe.writes.is_some() && signal.way.is_none() && observe.idle <= timeout {
                 observe.idle = None;

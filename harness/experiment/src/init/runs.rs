@@ -38,6 +38,8 @@ const SHORT_LEASE: Nanos = Nanos::secs(15);
 const EVALUATION_GAP: Duration = Duration::from_millis(150);
 /// Shortest real time between two lines that say what the survey waits for.
 const REMINDER_GAP: Duration = Duration::from_secs(5);
+/// Number of lines that an error shows of the start of a traceback, and of its end.
+const TRACEBACK_LINES: usize = 12;
 /// Time for which the clients of a database write without a fault.
 const CLIENT_TIME: Nanos = Nanos::secs(3);
 
@@ -72,7 +74,7 @@ fn without_faults(plan: Plan, time_limit: Nanos) -> Plan {
     }
 }
 
-/// Returns the first error that a program has logged before it ended by itself. A stack trace can follow it.
+/// Returns the end of the log of a program that has ended by itself, from its first error or traceback on.
 fn cause_of_exit(run: &Run) -> Option<String> {
     let host = run.history.events.iter().find_map(|event| match event.body {
         Body::Exited { host, crash: true, .. } => Some(host),
@@ -81,23 +83,26 @@ fn cause_of_exit(run: &Run) -> Option<String> {
     let read = |role| std::fs::read(run.dir.as_ref()?.join(format!("logs/{host}-{role}.log"))).ok();
     let log = read("candidate").or_else(|| read("server"))?;
     let is_error = |line: &&str| {
-        ["Error:", "Exception", "panic", "FATAL"]
+        ["Traceback", "Error:", "Exception", "panic", "FATAL"]
             .iter()
             .any(|word| line.contains(word))
     };
     let text = String::from_utf8_lossy(&log);
-    Some(format!("{:.300}", escape_lines(text.lines().find(is_error)?.trim())))
+    let lines: Vec<_> = text.lines().skip_while(|line| !is_error(line)).collect();
+    let (head, tail) = lines.split_at(lines.len().min(TRACEBACK_LINES));
+    let (left_out, tail) = tail.split_at(tail.len().saturating_sub(TRACEBACK_LINES));
+    let gap = (!left_out.is_empty()).then_some(&"...");
+    let quote = |line: &&str| format!("\n    {:.200}", escape_lines(&line.replace('\t', "    ")));
+    let quoted: String = head.iter().chain(gap).chain(tail).map(quote).collect();
+    (!lines.is_empty()).then(|| format!("the log of {host}, from its first error on:{quoted}"))
 }
 
 /// Returns the error of a survey that has failed.
 fn check_ending(run: &Run) -> Result<(), Error> {
     match (&run.ending, run.error()) {
         (Some(RunOutcome::Failed(_)), Some(error)) => match cause_of_exit(run) {
-            Some(line) if !error.message().contains(&line) => Err(Error::usage_error(format!(
-                "{}\n  first error in the log: {line}",
-                error.message()
-            ))),
-            _ => Err(error.at_startup()),
+            Some(traceback) => Err(Error::usage_error(format!("{}\n  {traceback}", error.message()))),
+            None => Err(error.at_startup()),
         },
         _ => Ok(()),
     }

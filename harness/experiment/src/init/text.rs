@@ -198,7 +198,10 @@ impl Discovery {
                 (_, true) if best.client.is_some() => {
                     "All members accept writes. Without faults, each of them had all writes.".into()
                 }
-                _ => format!("A calm period, a termination, a kill and a partition have proven {name}."),
+                _ => {
+                    let faults: Vec<_> = finding.experiments.iter().map(|kind| kind.name()).collect();
+                    format!("Experiments ({}) have proven {name}.", faults.join(", "))
+                }
             });
             let one_lock = best.lock.iter().filter(|lock| lock.keys.len() == 1);
             lines.extend(
@@ -222,7 +225,7 @@ impl Discovery {
             lines.push("From `begins` to the work, no other replica may work. It must lie inside the lock.".into());
         }
         if table.contains_key("guessed") {
-            let line = "With `guessed`, a log that contradicts these lines gives the verdict unknown. You can keep it.";
+            let line = "With `guessed`, a run that contradicts these lines is judged only by its work and its grants.";
             lines.push(line.into());
         }
         let has_group = |key: &str, group: &str| table.get(key).is_some_and(|value| value.to_string().contains(group));

@@ -11,7 +11,7 @@ use splitbrain_core::{Environment, FaultKind, HostRole, Name, Nanos, Plan};
 use splitbrain_nemesis::host_support;
 use splitbrain_runner::run_store::{MATRIX_FOLDER, SEARCHES_FOLDER, SWEEPS_FOLDER};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Plan that belongs to the compose file in the same folder.
 const PLAN_BESIDE: &str = "splitbrain.toml";
@@ -23,6 +23,11 @@ const STORE_FOLDERS: [&str; 5] = ["corpus", "init", MATRIX_FOLDER, SEARCHES_FOLD
 pub fn is_compose_file(path: &Path) -> bool {
     path.extension()
         .is_some_and(|extension| extension == "yaml" || extension == "yml")
+}
+
+/// Returns the plan beside `file`, if this is a compose file that has one.
+pub fn plan_beside(file: &Path) -> Option<PathBuf> {
+    Some(file.with_file_name(PLAN_BESIDE)).filter(|beside| is_compose_file(file) && beside.is_file())
 }
 
 /// Returns the text of the plan for a compose file: its key `x-splitbrain`, the plan beside it, or a plan without a

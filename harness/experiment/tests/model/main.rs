@@ -95,9 +95,6 @@ impl Tally {
             self.count("findings", case.seed);
             if said.causes.is_empty() {
                 self.count("findings without a cause", case.seed);
-                if !said.has_possible_causes {
-                    self.count("findings without even a possible cause", case.seed);
-                }
                 let shape = case.shape;
                 let mistake = case.mistake;
                 self.count(format!("findings without a cause: {shape:?} {mistake:?}"), case.seed);

@@ -28,7 +28,6 @@ pub struct Run {
 pub struct Judgement {
     pub verdicts: Vec<Verdict>,
     pub causes: Vec<Diagnosis>,
-    pub has_possible_causes: bool,
 }
 
 impl Laboratory {
@@ -101,12 +100,8 @@ impl Run {
             partial_line_bytes: 0,
             facts: &Default::default(),
         };
-        let Explanation { causes, doubts, .. } = causes::of_run(&run);
-        Judgement {
-            verdicts,
-            causes,
-            has_possible_causes: !doubts.is_empty(),
-        }
+        let Explanation { causes, .. } = causes::of_run(&run);
+        Judgement { verdicts, causes }
     }
 
     /// Returns the same run without any trace of the unrelated fault.

@@ -35,6 +35,11 @@ impl Grant {
             && (self.start.0 - LINE_LEAD..self.start.1 + LINE_DELAY).contains(&time)
     }
 
+    /// Returns `true` if an event at `time` directly follows the grant.
+    pub fn is_followed_by(&self, time: Nanos) -> bool {
+        (self.start.0 - LINE_DELAY..self.start.1 + LINE_DELAY).contains(&time)
+    }
+
     pub fn is_held_at(&self, time: Nanos) -> bool {
         (self.start.1..self.end).contains(&time)
     }

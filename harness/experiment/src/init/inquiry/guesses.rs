@@ -1,14 +1,15 @@
 //! Proposes the signal of an election, and completes them with what its faults have shown.
 use super::clues::{clues, confirmed_clues};
-use super::proof::{TOLERANCE, Timeline};
+use super::predictions::Predictions;
+use super::proof::Timeline;
 use super::recording::{Episode, View};
 use super::shapes::Statements;
 use super::signal::Signal;
-use super::step_down::step_down;
-use super::wording::known::{self, CURATOR_STEP_DOWN, CURATOR_SUSPENSION};
+use super::step_down::step_downs;
+use super::wording::known::{self, CURATOR_STEP_DOWN};
 use super::wording::words::{self, Rank};
 use super::{addresses, correlation, ranking, turns};
-use splitbrain_core::deploy::Selector;
+use splitbrain_core::deploy::{Observe, Selector};
 use splitbrain_core::{FaultKind, Name, Nanos};
 use splitbrain_systems::definitions::probe::{self, Fact, Probe};
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,51 +95,22 @@ pub(super) fn add_correlated(signals: &mut Vec<Signal>, view: View, statements: 
 }
 
 /// Returns `signal` without the weaknesses that only the faults and the work show.
-pub(super) fn corrected(signal: &Signal, view: View) -> Result<Signal, String> {
+pub(super) fn corrected(signal: &Signal, view: View, episodes: &[Episode]) -> Result<Signal, String> {
     let timeline = Timeline::new(signal, view);
     let has_leader = !view.recording.grants.lasting_keys(view.hosts, view.now()).is_empty();
     let is_renewal = signal.lock.is_none() && signal.observe.deposed.is_none() && !signal.has_keys();
     if has_leader && is_renewal && signal.field.is_none() && timeline.reigns.iter().all(|reign| reign.is_repeated) {
         return Err("each leader repeats it, so it does not show an election".into());
     }
-    with_curator_policy(&with_true_step_downs(&timeline), view)
-}
-
-/// A program that works on after an error has not stepped down there. One that stops at a lost connection has.
-fn with_true_step_downs(timeline: &Timeline) -> Signal {
-    let mut signal = timeline.signal.clone();
-    let observe = &timeline.signal.observe;
-    let (Some(elected), Some(work)) = (&observe.elected, &observe.work) else {
-        return signal;
-    };
-    let elections = timeline.matches(elected);
-    let work = timeline.matches(work);
-    let works_on = |&(since, host): &(Nanos, Name)| {
-        let next = elections.iter().find(|(time, own)| *own == host && *time > since);
-        let period = since + TOLERANCE..next.map_or(Nanos::MAX, |(time, _)| *time - TOLERANCE);
-        work.iter().any(|(time, own)| *own == host && period.contains(time))
-    };
-    let is_kept = |line: &&str| !words::is_only_error(line) || !timeline.matches(line).iter().any(works_on);
-    let mut kept: Vec<_> = observe
-        .deposed
-        .iter()
-        .flat_map(|alternative| alternative.split('|'))
-        .filter(is_kept)
-        .collect();
-    let is_in_reign = |(time, host): (Nanos, Name)| {
-        timeline
-            .reigns
-            .iter()
-            .any(|reign| reign.host == host && (reign.start..reign.end).contains(&time))
-    };
-    let mut of_leaders = timeline
-        .view
-        .lines()
-        .filter(|(time, host, _)| is_in_reign((*time, *host)));
-    let disconnection = of_leaders.find_map(|(.., line)| words::disconnection(line));
-    kept.extend(disconnection.filter(|line| !timeline.matches(line).iter().any(works_on)));
-    signal.observe.deposed = (!kept.is_empty()).then(|| kept.join("|"));
-    signal
+    let Observe { deposed, work, .. } = &signal.observe;
+    if work.is_none()
+        && deposed
+            .as_ref()
+            .is_some_and(|pattern| pattern.contains(CURATOR_STEP_DOWN))
+    {
+        return Err("without a line of its work, it is unknown whether Curator leads while it is suspended".into());
+    }
+    Ok(Predictions::new(signal, view).proven(episodes))
 }
 
 fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
@@ -233,14 +205,17 @@ fn with_step_down_of_leader(signal: &Signal, view: View, episode: &Episode) -> S
     } else if signal.has_keys() {
         return Statements::new(view).with_lost_keys(signal).unwrap_or(signal.clone());
     }
-    let line = step_down(&view.survey(reign.start..episode.end, Some(episode)), elected);
+    let lines = step_downs(&view.survey(reign.start..episode.end, Some(episode)), elected);
     // A program that shuts down logs many things.
     let least = if episode.kind == FaultKind::Terminate {
         Rank::Stated
     } else {
         Rank::Related
     };
-    match line.filter(|line| line.rank >= least && line.time < timeline.step_down(episode)) {
+    match lines
+        .first()
+        .filter(|line| line.rank >= least && line.time < timeline.step_down(episode))
+    {
         Some(line) => signal.with_deposed(without_reason(&line.pattern)),
         None => signal.clone(),
     }
@@ -274,33 +249,4 @@ pub(super) fn add_work(signal: &mut Signal, lines: &[String], view: View, episod
         is_usual && hosts.len() > 1 && is_frequent && !is_own && timeline.is_work(&all, episodes)
     });
     signal.observe.work = work.cloned();
-}
-
-/// The error policy of Curator decides whether a suspension ends a reign, and only the work shows the policy.
-fn with_curator_policy(signal: &Signal, view: View) -> Result<Signal, String> {
-    if !signal
-        .observe
-        .deposed
-        .as_ref()
-        .is_some_and(|pattern| pattern.contains(CURATOR_STEP_DOWN))
-    {
-        return Ok(signal.clone());
-    }
-    let work = signal.observe.work.as_ref();
-    let work = work.ok_or("without a line of its work, it is unknown whether Curator leads while it is suspended")?;
-    let timeline = Timeline::new(signal, view);
-    let work = timeline.matches(work);
-    let suspensions = timeline.matches(CURATOR_SUSPENSION);
-    let works_on = |&(since, host): &(Nanos, Name)| {
-        let reign = timeline
-            .reigns
-            .iter()
-            .find(|reign| reign.host == host && (reign.start..reign.end).contains(&since));
-        let is_inside = |time| reign.is_some_and(|reign| (since + TOLERANCE..reign.end).contains(time));
-        work.iter().any(|(time, other)| *other == host && is_inside(time))
-    };
-    Ok(match suspensions.iter().any(works_on) {
-        true => signal.clone(),
-        false => signal.with_deposed(CURATOR_SUSPENSION),
-    })
 }

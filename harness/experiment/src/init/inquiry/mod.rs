@@ -8,6 +8,7 @@ mod evidence;
 mod grants;
 mod guesses;
 mod hints;
+mod predictions;
 mod proof;
 pub mod question;
 mod ranking;

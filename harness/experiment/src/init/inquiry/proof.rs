@@ -152,7 +152,9 @@ impl<'a> Timeline<'a> {
 
     /// Returns why the signal does not hold in a period with these episodes. `all` also has the earlier episodes.
     pub fn flaw(&self, period: Range<Nanos>, episodes: &[Episode], all: &[Episode]) -> Option<String> {
-        if let Some(hosts) = self.fault_free_crowd(period, all) {
+        // If the lock server confirms each election, two holders are a bug.
+        let is_confirmed = self.signal.is_released && self.signal.lock.is_some() && self.signal.states_both_ends();
+        if let Some(hosts) = self.fault_free_crowd(period, all).filter(|_| !is_confirmed) {
             return Some(format!("{hosts} showed it at once, although neither had a fault"));
         }
         episodes.iter().find_map(|episode| self.flaw_in(episode))

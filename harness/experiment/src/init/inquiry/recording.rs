@@ -12,6 +12,9 @@ use splitbrain_systems::definitions::signal::line_shape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+/// How the JVM repeats a variable that the run sets.
+const ECHO: &str = "Picked up JAVA_TOOL_OPTIONS";
+
 /// An observation, or `None` for the end of the program.
 type Entry = Option<Observation>;
 
@@ -121,6 +124,7 @@ impl Recording {
         };
         let entry = match observation {
             Observation::Line(line) if line == UNIT_ENDED_LINE => None,
+            Observation::Line(line) if line.starts_with(ECHO) => return,
             Observation::Line(line) => {
                 let line = without_name(line, name);
                 if host.shapes.insert(line_shape(&line)) {

@@ -4,6 +4,7 @@ use super::signal::Signal;
 use splitbrain_core::witness::LockServer;
 use splitbrain_core::{FaultKind, Name, Nanos};
 use splitbrain_systems::definitions::probe::Kind;
+use std::collections::BTreeSet;
 
 /// The result of the trial of one service.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +21,8 @@ pub struct Finding {
     pub dropped: Vec<(Signal, String)>,
     /// The failovers according to the best signal. A database whose members all accept writes has none.
     pub failovers: Vec<Failover>,
+    /// The faults that have tested the signals.
+    pub experiments: BTreeSet<FaultKind>,
     /// Time until the replicas had settled for the first time.
     pub start: Nanos,
     /// Whether the program exits when it loses the leadership.

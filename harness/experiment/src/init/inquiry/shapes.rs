@@ -228,6 +228,8 @@ impl<'a> Statements<'a> {
         if starts.len() < TURNS || count_hosts(starts.iter().map(|(_, host)| *host)) < 2 {
             return None;
         }
+        let is_granted = |start: &&(Nanos, Name)| self.view.grants().any(|grant| grant.explains(**start));
+        let are_granted = starts.iter().filter(is_granted).count() * 2 > starts.len();
         let others = self
             .repeated(TURNS - 1)
             .into_iter()
@@ -245,10 +247,13 @@ impl<'a> Statements<'a> {
             // Without words, only a lock that is nearly always held shows that the replicas wait for each other.
             let is_busy = held * 5 > (self.view.now() - starts[0].0) * 3 && reigns.len() > TURNS;
             let fits = match plain.rank >= Rank::Stated {
-                true => self.fits(&signal, TOLERANCE),
+                true => self.fits(&signal, TOLERANCE) || (is_stated && are_granted),
                 false => is_busy && self.fits(&signal, STRICT),
             };
-            let alternates = reigns.len() == starts.len() && !reigns.iter().any(|reign| reign.is_repeated);
+            // A line that a holder repeats does not end its turn.
+            let ends = Timeline::new(&signal, self.view).matches(&pattern).len();
+            let alternates =
+                reigns.len() == starts.len() && ends <= reigns.len() && !reigns.iter().any(|reign| reign.is_repeated);
             (fits && alternates).then_some((is_stated, held, signal))
         });
         let (.., signal) = signals.max_by_key(|(is_stated, held, _)| (*is_stated, *held))?;

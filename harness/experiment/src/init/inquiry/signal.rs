@@ -1,7 +1,7 @@
 //! A possible signal of a service, and the reigns that it shows in a recording.
 use super::recording::View;
 use super::wording::known::{self, KnownLines};
-use super::wording::words::{Rank, rank_election};
+use super::wording::words::{Rank, rank_election, rank_step_down};
 use splitbrain_core::deploy::{Observation, Observe, Selector, SignalKey, has_group};
 use splitbrain_core::turns::WorkShape;
 use splitbrain_core::writes::WritePatterns;
@@ -24,6 +24,8 @@ pub struct Signal {
     pub library: Option<String>,
     /// Whether the replicas take turns without a fault.
     pub is_released: bool,
+    /// Whether the experiments have shown that the work goes on after a true step-down.
+    pub works_after_step_down: bool,
     /// Locks whose grants confirm the signal.
     pub lock: Option<Lock>,
     /// How the replicas share the work, if they have no leader.
@@ -127,6 +129,7 @@ impl Signal {
             ports: BTreeMap::new(),
             library: None,
             is_released: false,
+            works_after_step_down: false,
             lock: None,
             way: None,
             rank,
@@ -175,6 +178,12 @@ impl Signal {
     pub(super) fn is_stated(&self) -> bool {
         let line = self.observe.elected.as_ref().filter(|_| self.library.is_none());
         self.rank >= Rank::Stated && line.is_none_or(|line| rank_election(line) >= Rank::Stated)
+    }
+
+    /// Returns `true` if its words state the election and the step-down.
+    pub(super) fn states_both_ends(&self) -> bool {
+        let deposed = self.observe.deposed.as_ref();
+        self.is_stated() && deposed.is_some_and(|line| rank_step_down(line) >= Rank::Stated)
     }
 
     /// Returns `true` if the signal is known to show each change, so that no fault can add to it.

@@ -1,4 +1,4 @@
-//! Finds the line that a leader logs when it steps down, in a run that has cut the leader off or paused it.
+//! Finds the lines that a leader logs when it steps down, in a run that has cut the leader off or paused it.
 use super::survey::Survey;
 use super::wording::known;
 use super::wording::phrases::Phrase;
@@ -25,11 +25,12 @@ pub(super) struct StepDown {
     pub rank: Rank,
 }
 
-/// Returns the best line that the old leader has logged since the fault, and never while it led. `elected` is the
-/// pattern of its election.
-pub(super) fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
-    let (start, leader) = survey.fault?;
-    let elected = Regex::new(elected).ok()?;
+/// Returns the lines that the old leader has logged since the fault, and never while it led, the best one first.
+/// `elected` is the pattern of its election.
+pub(super) fn step_downs(survey: &Survey, elected: &str) -> Vec<StepDown> {
+    let Some(((start, leader), elected)) = survey.fault.zip(Regex::new(elected).ok()) else {
+        return Vec::new();
+    };
     let before = survey.lines(leader, Nanos::ZERO..start).map(|(_, line)| line);
     let while_leading: Vec<_> = before.skip_while(|line| !elected.is_match(line)).collect();
     let is_new = |phrase: &Phrase| !while_leading.iter().any(|line| phrase.matches(line));
@@ -49,23 +50,20 @@ pub(super) fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
     let mut shapes = BTreeSet::new();
     let found = found.filter(|(_, line)| !TRACEBACK.is_match(line) && shapes.insert(line_shape(line)));
     let found: Vec<_> = found.collect();
-    let stated = found.iter().copied().filter_map(read);
-    stated
-        .min_by_key(|line| (std::cmp::Reverse(line.rank), line.time))
-        .or_else(|| {
-            found.into_iter().find_map(|(time, line)| {
-                let mut choices = Phrase::choices(line, rank_election).into_iter();
-                let (_, phrase) = choices.find(|(rank, phrase)| {
-                    *rank > Rank::Unrelated && is_new(phrase) && announces_successor(survey, &elected, phrase)
-                })?;
-                let pattern = phrase.pattern();
-                Some(StepDown {
-                    pattern,
-                    time,
-                    rank: Rank::Related,
-                })
-            })
+    let mut stated: Vec<_> = found.iter().copied().filter_map(read).collect();
+    stated.sort_by_key(|line| (std::cmp::Reverse(line.rank), line.time));
+    let news = found.into_iter().filter_map(|(time, line)| {
+        let mut choices = Phrase::choices(line, rank_election).into_iter();
+        let (_, phrase) = choices.find(|(rank, phrase)| {
+            *rank > Rank::Unrelated && is_new(phrase) && announces_successor(survey, &elected, phrase)
+        })?;
+        Some(StepDown {
+            pattern: phrase.pattern(),
+            time,
+            rank: Rank::Related,
         })
+    });
+    stated.into_iter().chain(news).collect()
 }
 
 /// Returns `true` if all replicas except the successor have logged `phrase` since the fault, as in `n2 is the leader`.

@@ -2,7 +2,7 @@
 use super::clues::{clues, confirmed_clues};
 use super::ranking;
 use super::signal::Signal;
-use super::step_down::step_down;
+use super::step_down::step_downs;
 use super::survey::Survey;
 use splitbrain_core::deploy::{Observation, Observe, Selector};
 use splitbrain_core::{Name, Nanos};
@@ -96,7 +96,9 @@ fn a_step_down_is_a_flag_a_counterpart_or_the_line_of_a_standby() {
         ),
     ] {
         let entries = [(1, elected), (11, lines[0]), (12, lines[1])].map(|(at, text)| (at, "c1", line(text)));
-        let found = step_down(&survey(entries), elected).map(|line| line.pattern);
+        let found = step_downs(&survey(entries), elected)
+            .first()
+            .map(|line| line.pattern.clone());
         assert_eq!(found.as_deref(), expected);
     }
 }
@@ -161,7 +163,9 @@ fn the_step_down_is_the_line_that_states_it() {
         let entries = before
             .into_iter()
             .chain(texts.iter().map(|text| (12, "c1", line(text))));
-        step_down(&survey(entries), "became leader").map(|found| found.pattern)
+        step_downs(&survey(entries), "became leader")
+            .first()
+            .map(|found| found.pattern.clone())
     };
     let noise = ["lost connection to 10.0.0.1", "released row lock"];
     assert_eq!(after(&noise), None);
@@ -181,7 +185,9 @@ fn the_name_of_the_successor_is_a_step_down_unless_the_successor_logs_it_too() {
     let with_news_on = |hosts: &[&'static str]| {
         let elections = [(1, "c1"), (11, "c2")].map(|(at, host)| (at, host, line("elected by 2 of 3")));
         let news = hosts.iter().map(|host| (12, *host, line("server 9f2e is leader")));
-        step_down(&survey(elections.into_iter().chain(news)), "elected by").map(|found| found.pattern)
+        step_downs(&survey(elections.into_iter().chain(news)), "elected by")
+            .first()
+            .map(|found| found.pattern.clone())
     };
     assert_eq!(with_news_on(&["c1", "c3"]).unwrap(), "is leader");
     assert_eq!(with_news_on(&["c1", "c2", "c3"]), None);

@@ -72,6 +72,8 @@ pub struct Setting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Task {
     Fault(FaultKind),
+    /// Cuts the leader off for a part of its lease, so that its requests wait and it goes on holding.
+    Hold,
     /// Kills the server, which ends a lock that lasts as long as a connection.
     Outage,
     /// Restarts a host, to clear or to show its state.
@@ -302,6 +304,7 @@ impl Trial {
             self.tasks = [Terminate, Kill, Partition].map(Task::Fault).into();
             return self.tasks.push_back(Task::BeginProof);
         }
+        let has_lease = best.field.is_none() && !best.is_released && best.lock.iter().any(|lock| lock.ttl.is_some());
         self.tasks = match best.field {
             _ if best.is_complete() => vec![Task::BeginProof],
             Some(_) => vec![Task::Fault(Terminate), Task::BeginProof],
@@ -314,6 +317,7 @@ impl Trial {
         .into();
         // A program may not start after a kill, and a partition may leave two leaders.
         self.tasks.extend([Terminate, Kill, Partition].map(Task::Fault));
+        self.tasks.extend(has_lease.then_some(Task::Hold));
     }
 
     fn are_all_writable(&self, view: View) -> bool {
@@ -336,6 +340,7 @@ impl Trial {
             Task::Restart(host) => (Terminate, host),
             Task::BeginProof => return self.begin_proof(view, setting, steps),
             Task::Fault(kind) => (kind, self.await_leader(view, setting)?),
+            Task::Hold => (Partition, self.await_leader(view, setting)?),
             Task::Outage => (Kill, self.await_leader(view, setting)?),
         };
         let target = setting.server.filter(|_| task == Task::Outage).unwrap_or(leader);
@@ -346,7 +351,12 @@ impl Trial {
             (_, None) => "learning",
             (_, Some(_)) => "proof",
         };
-        let text = format!("{}: {purpose}: {} {target}", self.service.name, kind.name());
+        let fault = if task == Task::Hold {
+            "hold the requests of"
+        } else {
+            kind.name()
+        };
+        let text = format!("{}: {purpose}: {fault} {target}", self.service.name);
         steps.extend([Step::Say(text), Step::Inject(kind, target)]);
         Some(Stage::Waiting(task))
     }
@@ -378,7 +388,7 @@ impl Trial {
             if !setting.are_servers && self.service.kind == Kind::Application && !self.tests.is_empty() {
                 add_work(&mut signal, &self.work, view, &self.episodes);
             }
-            match corrected(&signal, view) {
+            match corrected(&signal, view, &self.episodes) {
                 Ok(signal) => self.signals.push(signal),
                 Err(why) => self.dropped.push((signal, why)),
             }
@@ -428,6 +438,10 @@ impl Trial {
                 // The first lines of the successor can be the signals that rank lower.
                 has_moved(best, TOLERANCE) || others.iter().any(|other| has_moved(other, LATE)) || waited > limit
             }
+            (Task::Hold, Some((best, _))) => {
+                let ttl = best.lock.as_ref().and_then(|lock| lock.ttl);
+                waited * 5 > ttl.unwrap_or(LATE).min(MAX_LEASE) * 2
+            }
             _ => is_down || waited > LATE,
         };
         if !is_over {
@@ -458,6 +472,8 @@ impl Trial {
             }
             Some(_) if waited > LATE && !view.recording.is_ready(episode.target) => true,
             Some(_) if task == Task::Outage && waited < QUIET_FOR_TURNS => false,
+            // Only a renewal shows that the leader goes on holding.
+            Some(_) if task == Task::Hold => waited > (episode.healed - episode.start) * 3 + QUIET_FOR_TURNS,
             Some(best) => is_last || self.is_settled(best, view, setting.patience) || waited > setting.patience,
         };
         is_over.then(|| self.evaluate(task, view, setting))?
@@ -514,7 +530,9 @@ impl Trial {
             .collect();
         episode.end = view.now();
         self.episodes.last_mut()?.end = episode.end;
-        if matches!(task, Task::Restart(_)) {
+        if task == Task::Hold {
+            return Some(Stage::Settling);
+        } else if matches!(task, Task::Restart(_)) {
             return Some(if self.signals.is_empty() {
                 Stage::Looking
             } else {

@@ -23,6 +23,10 @@ struct Program {
     period: u64,
     /// Line with which a holder passes the lease on after a second.
     released: &'static str,
+    /// Line of a leader that is cut off for a second.
+    cut_off: &'static str,
+    /// Whether such a leader works until the healing.
+    lacks_deadline: bool,
     /// Whether a replica that is cut off works on.
     is_stubborn: bool,
     /// Whether an old leader takes the lease back after its fault, as one with a higher priority does.
@@ -37,6 +41,8 @@ const PLAIN: Program = Program {
     work: "",
     period: 5,
     released: "",
+    cut_off: "",
+    lacks_deadline: false,
     is_stubborn: false,
     preempts: false,
 };
@@ -121,6 +127,13 @@ impl Model {
 
     fn run_programs(&mut self) {
         let program = self.program;
+        if let Some((FaultKind::Partition, host, start)) = self.fault {
+            if self.tick == start + 10 {
+                self.log(host, program.cut_off, 0);
+            } else if program.lacks_deadline && self.tick.is_multiple_of(program.period) {
+                self.log(host, program.work, 0);
+            }
+        }
         for (lease, (host, since)) in self.holders.clone().into_iter().enumerate() {
             match self.fault.filter(|fault| fault.1 == host) {
                 Some((.., start)) if self.tick >= start + LEASE => {
@@ -275,6 +288,17 @@ fn a_reign_that_never_closes_is_a_bug() {
 }
 
 #[test]
+fn the_step_down_is_the_line_at_which_the_work_ends() {
+    let program = Program {
+        cut_off: "state changed from ACTIVE to EXPIRED",
+        work: "sent mail",
+        lacks_deadline: true,
+        ..PLAIN
+    };
+    assert_eq!(keys(program).0[..3], [PLAIN.won, PLAIN.lost, program.work]);
+}
+
+#[test]
 fn a_lock_that_is_released_gets_both_of_its_ends() {
     let program = Program {
         won: "lock acquired",
@@ -416,8 +440,14 @@ fn curator_leads_while_it_is_suspended_unless_its_work_stops() {
             ..curator
         })
         .0[1],
-        "State change: LOST|State change: SUSPENDED"
+        "State change: LOST"
     );
+    let suspended = Program {
+        work: "sent mail",
+        cut_off: "State change: SUSPENDED",
+        ..curator
+    };
+    assert_eq!(keys(suspended).0[1], "State change: LOST|State change: SUSPENDED");
 }
 
 #[test]

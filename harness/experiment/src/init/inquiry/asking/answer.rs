@@ -243,7 +243,8 @@ pub(super) fn with_work(
         let is_given_back = grant
             .ttl
             .is_some_and(|ttl| grant.end < grant.start.1 + Nanos(ttl.0 / 10 * 9));
-        (is_given_back && service_recording.recurs(grant)) || (is_job && lasting.iter().any(|own| own.key == grant.key))
+        ((is_given_back || !is_job) && service_recording.recurs(grant))
+            || (is_job && lasting.iter().any(|own| own.key == grant.key))
     };
     let leases = service_recording
         .view

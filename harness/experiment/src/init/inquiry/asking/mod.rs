@@ -2,7 +2,8 @@
 //!
 //! The list and the automatic choice follow [`ranking`]. The first fault waits until an activity has shown its rhythm.
 //! If the program also shows an election, the [`Trial`] chooses the faults that prove it, and goes on while the user
-//! reads the question. Otherwise, one kill is the only fault. Turns need none.
+//! reads the question. Otherwise, a kill tests the work. If it moves, a termination, a pause and a partition follow.
+//! Turns need no fault.
 mod answer;
 mod list;
 mod outcome;
@@ -29,7 +30,7 @@ use super::work::ways;
 use list::List;
 use outcome::Outcome;
 use splitbrain_core::turns::WorkShape;
-use splitbrain_core::{FaultKind, Nanos};
+use splitbrain_core::{FaultKind, Name, Nanos};
 use splitbrain_systems::definitions::probe::Kind;
 use user_hints::{UserHint, user_hints};
 
@@ -45,11 +46,20 @@ const QUESTION_DELAY: Nanos = Nanos::secs(25);
 /// Most lines that the trial compares with the reigns of a signal.
 const MAX_LINES: usize = 24;
 
+/// The faults that test the work of a leader. Only the first one tests a pool.
+const EXPERIMENTS: [FaultKind; 4] = [
+    FaultKind::Kill,
+    FaultKind::Terminate,
+    FaultKind::Pause,
+    FaultKind::Partition,
+];
+
 enum Course {
     Watching,
     /// The trial chooses the faults.
     Trial,
-    Kill(Episode),
+    /// The faults so far of the replica that does the work. There is at least one.
+    Work(Vec<Episode>),
     /// The replicas take turns or have finished, so there is no failover to measure.
     NoFault,
 }
@@ -84,7 +94,7 @@ impl Asking {
     }
 
     pub fn has_begun(&self) -> bool {
-        matches!(self.course, Course::Kill(_) | Course::NoFault)
+        matches!(self.course, Course::Work(_) | Course::NoFault)
     }
 
     /// Says what the service waits for.
@@ -92,7 +102,7 @@ impl Asking {
         match self.course {
             Course::Watching | Course::NoFault => "a leader, or work that repeats",
             Course::Trial => trial.awaited(),
-            Course::Kill(_) => "another replica to take over",
+            Course::Work(_) => "another replica to take over",
         }
     }
 
@@ -126,7 +136,9 @@ impl Asking {
         let tried = match &self.course {
             Course::Trial if self.holds_trial && trial.episodes().first().is_some_and(is_healed) => return None,
             Course::Trial => trial.advance(recording, setting, steps)?,
-            Course::Kill(episode) if is_healed(episode) => trial.abandon(view, setting),
+            Course::Work(episodes) if episodes.last().is_some_and(|last| last.end != Nanos::MAX) => {
+                trial.abandon(view, setting)
+            }
             Course::NoFault => trial.abandon(view, setting),
             _ => return None,
         };
@@ -165,7 +177,7 @@ impl Asking {
 
     fn service_recording<'a>(&'a self, trial: &'a Trial, view: View<'a>) -> ServiceRecording<'a> {
         let episodes = match &self.course {
-            Course::Kill(episode) => std::slice::from_ref(episode),
+            Course::Work(episodes) => episodes,
             _ => trial.episodes(),
         };
         ServiceRecording {
@@ -247,15 +259,11 @@ impl Asking {
         self.holds_trial = followed.is_some();
         self.course = match followed.filter(|_| !has_trial) {
             None => Course::Trial,
-            Some((_, host)) => {
-                let text = format!("{}: learning: kill {host}", trial.service.name);
-                steps.extend([Step::Say(text), Step::Inject(FaultKind::Kill, host)]);
-                Course::Kill(Episode::new(FaultKind::Kill, host, host, view.now()))
-            }
+            Some((_, host)) => Course::Work(vec![experiment(EXPERIMENTS[0], host, trial, view, steps)]),
         };
     }
 
-    /// Shows the question after the first failover, and ends the kill.
+    /// Shows the question after the first failover, ends each fault of the work, and begins the next one.
     fn follow(&mut self, trial: &Trial, view: View, setting: &Setting, steps: &mut Vec<Step>) {
         let service_recording = self.service_recording(trial, view);
         let now = view.now();
@@ -264,7 +272,14 @@ impl Asking {
         };
         let all = ranking::activities(service_recording);
         let own = all.iter().find(|activity| Some(activity.id) == self.followed);
-        let is_over = own.is_none_or(|own| has_failed_over(own, &all, first, service_recording, setting.patience));
+        let last = match &self.course {
+            Course::Work(episodes) => episodes.last().unwrap_or(first),
+            _ => first,
+        };
+        let is_over = own.is_none_or(|own| has_failed_over(own, &all, last, service_recording, setting.patience));
+        let leader = own.filter(|own| own.behaviour == Behaviour::Moves && own.successor(last).is_some());
+        let next = leader.filter(|own| !setting.is_attached && own.proposed_value(&all, service_recording).is_none());
+        let next = next.map(|own| (own.last().host, own.period));
         let is_due = match own {
             Some(_) => is_over || now > first.start + QUESTION_DELAY,
             None => first.end < now && all.iter().any(Activity::is_convincing),
@@ -277,14 +292,29 @@ impl Asking {
             self.list = Some(list);
         }
         self.holds_trial &= !is_over;
-        if let Course::Kill(episode) = &mut self.course
-            && is_over
-            && episode.healed == Nanos::MAX
-        {
-            episode.healed = now;
+        let Course::Work(episodes) = &mut self.course else {
+            return;
+        };
+        let next = next.zip(EXPERIMENTS.get(episodes.len()));
+        let Some(last) = episodes.last_mut() else { return };
+        let healed = view.recording.healed;
+        // An old leader gets time to show whether it works on.
+        let rest = next.map_or(Nanos::ZERO, |((_, period), _)| period * 2 + WATCH);
+        if is_over && last.healed == Nanos::MAX {
+            last.healed = now;
             steps.push(Step::Heal);
+        } else if last.healed != Nanos::MAX && healed > last.start && now > healed + rest {
+            last.end = now;
+            episodes.extend(next.map(|((host, _), kind)| experiment(*kind, host, trial, view, steps)));
         }
     }
+}
+
+/// Begins a fault of the replica that does the work.
+fn experiment(kind: FaultKind, host: Name, trial: &Trial, view: View, steps: &mut Vec<Step>) -> Episode {
+    let text = format!("{}: learning: {} {host}", trial.service.name, kind.name());
+    steps.extend([Step::Say(text), Step::Inject(kind, host)]);
+    Episode::new(kind, host, host, view.now())
 }
 
 /// The end of a leader also tests a pool, but the end of any worker does not test a leader.

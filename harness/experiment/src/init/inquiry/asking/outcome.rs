@@ -2,9 +2,10 @@
 use super::answer::{Capture, belongs_to, bug_of_election, missed_step_down, with_election, with_work};
 use super::list::{List, Subject, is_election};
 use super::user_hints::UserHint;
+use crate::init::inquiry::predictions::Predictions;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::question::Pick;
-use crate::init::inquiry::result::Finding;
+use crate::init::inquiry::result::{Bug, Finding};
 use crate::init::inquiry::signal::Signal;
 use crate::init::inquiry::trial::Setting;
 use crate::init::inquiry::wording::words::Rank;
@@ -71,7 +72,27 @@ impl Outcome<'_> {
             finding.answers = self.answers(&base, &list);
             finding.question = list.question;
         }
+        self.test_step_downs(&mut finding);
         finding
+    }
+
+    /// Tests the guessed lines of a step-down against all experiments, and against the work of each plan.
+    fn test_step_downs(&self, finding: &mut Finding) {
+        let ServiceRecording { view, episodes, .. } = self.service_recording;
+        let told = &self.setting.told;
+        let is_guessed = told.hints.deposed.is_none() && told.draft.deposed.is_none();
+        if let Some(best) = finding.proven.first_mut().filter(|_| is_guessed) {
+            *best = Predictions::new(best, view).proven(episodes);
+            let bug = best.works_after_step_down.then(|| Bug {
+                what: "An old leader logged its step-down, and went on working".into(),
+                arguments: "--scenario leader-is-isolated",
+            });
+            finding.bug = finding.bug.take().or(bug);
+        }
+        let answers = finding.answers.iter_mut().map(|(_, answer)| answer);
+        answers
+            .chain(&mut finding.fallbacks)
+            .for_each(|other| self.test_step_downs(other));
     }
 
     /// Returns the finding with the election that the user has named, or with one whose only flaw is a bug.

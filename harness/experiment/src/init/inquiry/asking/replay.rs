@@ -1,14 +1,13 @@
 //! Lets the inquiry of a service follow the faults of a recorded run, instead of choosing them.
-use super::{Asking, Course, best_work, has_trial, turn_of_work};
+use super::{Asking, Course, EXPERIMENTS, best_work, has_trial, turn_of_work};
 use crate::init::inquiry::ranking;
 use crate::init::inquiry::recording::{Episode, Recording, View};
 use crate::init::inquiry::result::Finding;
 use crate::init::inquiry::trial::{Setting, Step, Trial};
-use splitbrain_core::Nanos;
 use splitbrain_systems::definitions::probe::Kind;
 
 impl Asking {
-    /// Like [`Trial::follow`]. Without an election, only the first fault counts.
+    /// Like [`Trial::follow`].
     pub fn replay(
         &mut self,
         step: &Step,
@@ -33,16 +32,25 @@ impl Asking {
                 false => Course::Trial,
             };
             if let (&Step::Inject(kind, host), false, true) = (step, is_tried, has_activity) {
-                self.course = Course::Kill(Episode::new(kind, host, host, view.now()));
+                self.course = Course::Work(vec![Episode::new(kind, host, host, view.now())]);
                 return None;
             }
         }
+        let next = match *step {
+            Step::Inject(kind, host) => Some((kind, host)),
+            _ => None,
+        };
         let tried = match &mut self.course {
-            Course::Kill(episode) if episode.healed == Nanos::MAX && *step == Step::Heal => {
-                episode.healed = view.now();
+            Course::Work(episodes) if *step == Step::Heal => {
+                episodes.last_mut()?.healed = view.now();
                 return None;
             }
-            Course::Kill(_) | Course::NoFault => trial.abandon(view, setting),
+            Course::Work(episodes) if next.is_some_and(|(kind, _)| EXPERIMENTS.get(episodes.len()) == Some(&kind)) => {
+                episodes.last_mut()?.end = view.now();
+                episodes.extend(next.map(|(kind, host)| Episode::new(kind, host, host, view.now())));
+                return None;
+            }
+            Course::Work(_) | Course::NoFault => trial.abandon(view, setting),
             _ => {
                 trial.work = self.lines_of_work(trial, view);
                 trial.follow(step, recording, setting)?

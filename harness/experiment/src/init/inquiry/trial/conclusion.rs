@@ -55,6 +55,7 @@ impl Trial {
                 .map(|best| Timeline::new(best, view).failovers(&self.tests))
                 .unwrap_or_default(),
             start: self.started.unwrap_or_default(),
+            experiments: self.episodes.iter().map(|episode| episode.kind).collect(),
             exits: self.tests.iter().any(ended_itself),
             repeats_election: reigns.iter().any(|reign| reign.is_repeated),
             refusal: setting.probes.iter().find_map(refusal),

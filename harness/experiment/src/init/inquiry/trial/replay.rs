@@ -3,7 +3,7 @@ use super::{Setting, Stage, Step, Task, Trial};
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::recording::{Episode, Recording, View};
 use crate::init::inquiry::result::Finding;
-use splitbrain_core::FaultKind::Terminate;
+use splitbrain_core::FaultKind::{Partition, Terminate};
 
 impl Trial {
     /// Ends all waiting, and acts as if the trial had asked for `step`. Returns the result at the step `Finish`.
@@ -39,6 +39,7 @@ impl Trial {
         let (task, leader) = match self.tasks.pop_front() {
             _ if !hosts.contains(&target) => (Task::Outage, leader.unwrap_or(target)),
             None | Some(Task::Restart(_)) => (Task::Restart(target), target),
+            Some(Task::Hold) if kind == Partition => (Task::Hold, target),
             Some(_) => (Task::Fault(kind), target),
         };
         self.episodes.push(Episode::new(kind, leader, target, view.now()));

@@ -62,8 +62,6 @@ static LINES: [KnownLines; 3] = [
 
 /// Curator logs no election, but its recipes always give up the leadership at this line (`ConnectionStateManager`).
 pub const CURATOR_STEP_DOWN: &str = "State change: LOST";
-/// With the standard error policy, they give it up at this line already. With the session error policy, they do not.
-pub const CURATOR_SUSPENSION: &str = "State change: SUSPENDED";
 
 pub fn lines(line: &str) -> Option<&'static KnownLines> {
     let line = line.to_ascii_lowercase();

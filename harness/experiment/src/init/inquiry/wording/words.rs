@@ -70,7 +70,9 @@ static FOLLOWER: LazyLock<Regex> = LazyLock::new(|| words(r"follower|standby|sec
 static WAITING: LazyLock<Regex> =
     LazyLock::new(|| words(r"wait\w* (for|to)|another|held by|campaigning|(try|attempt)\w* to (acquire|gain|obtain)"));
 static SESSION_END: LazyLock<Regex> = LazyLock::new(|| words(r"session (expired|lost|ended|done)$"));
-static DISCONNECTION: LazyLock<Regex> = LazyLock::new(|| words(r"connection (is )?(lost|disconnected)"));
+/// Curator still leads while it is suspended, unless it has the standard error policy.
+static DISCONNECTION: LazyLock<Regex> =
+    LazyLock::new(|| words(r"connection (is )?(lost|disconnected)|State change: SUSPENDED"));
 static RENEWAL: LazyLock<Regex> = LazyLock::new(|| words("renew|extend|refresh"));
 static STOP: LazyLock<Regex> = LazyLock::new(|| words(r"\b(stop(ped|ping)?|paused|shut(ting)? down|deactivated)\b"));
 static ROLE: LazyLock<Regex> = LazyLock::new(|| words("^(state)?(leader|leading|primary|master|active)$"));

@@ -4,6 +4,7 @@ use super::statement_patterns::regex;
 use super::tracks::{Sample, Track};
 use super::values::{self, Meaning, Values};
 use crate::init::inquiry::grants::Grant;
+use crate::init::inquiry::proof::TOLERANCE;
 use crate::init::inquiry::recording::Episode;
 use crate::init::inquiry::shapes::gaps;
 use crate::init::inquiry::wording::words;
@@ -194,6 +195,7 @@ impl<'a> Activity<'a> {
             () if !goes_on && is_exclusive && began_fault_free && hosts > 1 => Behaviour::Once,
             () if !goes_on => Behaviour::Passing,
             () if best == Some(Meaning::Key) => Behaviour::Keyed,
+            () if self.outlasts_grants(service_recording) => Behaviour::Moves,
             () if self
                 .twice()
                 .is_some_and(|jobs| self.is_routine(jobs, service_recording)) =>
@@ -213,6 +215,35 @@ impl<'a> Activity<'a> {
             }
             () => Behaviour::Everyone,
         }
+    }
+
+    /// Returns `true` if each replica has begun the activity with its first grant of one lock, and has gone on beside
+    /// the next holder. The work then moves with the lock, and the program has a bug.
+    fn outlasts_grants(&self, service_recording: ServiceRecording) -> bool {
+        let samples = self.fault_free(service_recording);
+        let all = service_recording.view.grants();
+        let all: Vec<_> = all
+            .filter(|grant| grant.start.1 < service_recording.fault_free_until())
+            .collect();
+        let is_of_lock = |key: &str| {
+            let grants: Vec<_> = all.iter().filter(|grant| grant.key == key).collect();
+            let begins_with_grant = |host: &Name| {
+                let grant = grants.iter().find(|grant| grant.holder == Some(*host));
+                let first = samples.iter().find(|sample| sample.host == *host);
+                first.is_none_or(|first| grant.is_some_and(|grant| grant.is_followed_by(first.time)))
+            };
+            let is_beside_holder = |sample: &&&Sample| {
+                let is_rival = |grant: &&Grant| grant.holder.is_some_and(|holder| holder != sample.host);
+                let mut rivals = grants.iter().map(|grant| **grant).filter(is_rival);
+                rivals.any(|grant| (grant.start.1 + TOLERANCE..grant.end - TOLERANCE).contains(&sample.time))
+            };
+            let are_apart = grants.windows(2).all(|pair| pair[1].start.1 > pair[0].start.1 + BURST);
+            are_apart
+                && self.hosts().iter().all(begins_with_grant)
+                && samples.iter().filter(is_beside_holder).count() > 2
+        };
+        let keys: BTreeSet<_> = all.iter().map(|grant| grant.key.as_str()).collect();
+        keys.into_iter().any(is_of_lock)
     }
 
     /// Returns `true` if each replica goes through all values on its own timer, as it does with a heartbeat.

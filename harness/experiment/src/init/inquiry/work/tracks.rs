@@ -61,6 +61,13 @@ impl Track {
             .all(|hit| hit.sample.change == Some(WriteChange::Addition))
     }
 
+    /// Returns `true` if each request replaces a value without a condition, so that an overlap does harm.
+    pub fn overwrites(&self) -> bool {
+        self.hits
+            .iter()
+            .all(|hit| hit.sample.change == Some(WriteChange::Overwrite))
+    }
+
     /// Returns `true` if the server lets only one replica win most of the requests.
     pub fn is_conditional(&self) -> bool {
         let is_conditional = |hit: &&Hit| hit.sample.change.is_some_and(WriteChange::is_conditional);

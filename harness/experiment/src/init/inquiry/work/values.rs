@@ -101,16 +101,16 @@ impl<'a> Values<'a> {
         )
     }
 
-    /// Says which jobs several replicas have done before any fault.
+    /// Says which jobs have run more than once before any fault.
     pub fn repetitions(&self, service_recording: ServiceRecording) -> Option<String> {
         let users = self.fault_free_users(service_recording);
-        let repeated: Vec<_> = users.iter().filter(|(_, own)| hosts(own) > 1).collect();
+        let repeated: Vec<_> = users.iter().filter(|(_, own)| own.len() > 1).collect();
         let (value, own) = repeated.iter().min_by_key(|(_, own)| own[0].time)?;
         let names = splitbrain_core::name::format_list(own.iter().map(|sample| sample.host).collect::<BTreeSet<_>>());
         Some(match repeated.len() {
             1 => format!("{names} ran the same job {value:.40}"),
             count => format!(
-                "{names} ran the same job {value:.40}, and {count} of {} jobs ran on several replicas",
+                "{names} ran the same job {value:.40}, and {count} of {} jobs ran more than once",
                 users.len()
             ),
         })
@@ -245,7 +245,8 @@ fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, service_recording: Service
     let is_known_elsewhere = |&(own, value): &(&Sample, &str)| {
         let id = bare(value);
         let mut all = service_recording.tracks.samples.iter();
-        is_id(id) && all.any(|sample| sample.host != own.host && sample.time < own.time && sample.text.contains(id))
+        id.len() >= MIN_ID_BYTES
+            && all.any(|sample| sample.host != own.host && sample.time < own.time && sample.text.contains(id))
     };
     // Of frequent work, only the first samples are complete.
     let first_values = || seen.iter().take(MAX_HITS / 2).map(|sighting| bare(sighting.1));
@@ -274,7 +275,12 @@ fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, service_recording: ServiceReco
             .filter(|sample| sample.time < service_recording.fault_free_until())
             .map(|sample| sample.host)
     };
-    let locks = service_recording.lasting_locks();
+    let mut locks = service_recording.lasting_locks();
+    // A key with the name of its holder registers this replica, and never moves.
+    locks.retain(|lock| {
+        lock.holder
+            .is_none_or(|holder| !contains_word(&lock.key, holder.as_str()))
+    });
     let is_in_name = |value: &&str| {
         locks
             .iter()

@@ -12,7 +12,9 @@ use regex::escape;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::turns::{DONE_LINE, WorkShape};
+use splitbrain_core::writes::WriteProtocol;
 use splitbrain_core::{Name, Nanos};
+use std::collections::BTreeMap;
 
 /// Failure timeout of a lock whose server states no lease.
 pub const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
@@ -38,11 +40,36 @@ fn surroundings(turn: Turn, own: &Activity) -> std::ops::RangeInclusive<Nanos> {
     turn[0].time - margin..=turn[turn.len() - 1].time + margin
 }
 
+fn alternates(turns: &[Turn]) -> bool {
+    turns
+        .windows(2)
+        .filter(|pair| pair[0][0].host != pair[1][0].host)
+        .count()
+        >= 3
+}
+
+/// Returns `true` if the replicas read an object and overwrite it, and one lock passes between them about as often.
+fn is_update_under_lock(own: &Activity, service_recording: ServiceRecording) -> bool {
+    let turns = turns(own, service_recording);
+    let mut grants = BTreeMap::<&str, usize>::new();
+    let all = service_recording.view.grants();
+    for grant in all.filter(|grant| grant.start.1 < service_recording.fault_free_until()) {
+        *grants.entry(&grant.key).or_default() += 1;
+    }
+    own.track.overwrites()
+        && alternates(&turns)
+        && grants.values().any(|count| count * 2 >= turns.len())
+        && preceding_read(own, service_recording).is_some()
+}
+
 /// Returns `true` if the replicas take a lock anew for each repetition of `own`.
 pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> bool {
     let is_work = !own.is_locking && !own.is_error && own.behaviour != Behaviour::Passing;
     let has_value = own.proposed_value(all, service_recording).is_some();
-    if is_work && service_recording.tracks.are_turns {
+    if is_work && own.period <= RARE && is_update_under_lock(own, service_recording) {
+        // The new values of a balance look like jobs.
+        return true;
+    } else if is_work && service_recording.tracks.are_turns {
         // The values of a counter look like jobs.
         return !has_value || !(own.track.adds() || own.track.is_line);
     } else if !is_work || has_value || !own.locks(service_recording).is_empty() {
@@ -53,11 +80,9 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
         .iter()
         .filter(|activity| activity.is_locking && !activity.track.is_line);
     let claims: Vec<_> = claims.flat_map(|claim| claim.fault_free(service_recording)).collect();
-    let alternates = turns
-        .windows(2)
-        .filter(|pair| pair[0][0].host != pair[1][0].host)
-        .count()
-        >= 3;
+    // The requests of a queue look like claims, but each of its jobs has an id.
+    let has_ids = own.values.iter().any(|values| values.meaning <= Meaning::Unique);
+    let is_queued = has_ids && preceding_read(own, service_recording).is_none();
     let recurring = service_recording
         .view
         .grants()
@@ -78,7 +103,7 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
     };
     match own.period > RARE {
         true => turns.len() > 1 && turns.windows(2).all(is_enclosed),
-        false => alternates && recurring.max(claims.len()) * 4 >= turns.len() * 3,
+        false => alternates(&turns) && !is_queued && recurring.max(claims.len()) * 4 >= turns.len() * 3,
     }
 }
 
@@ -130,7 +155,8 @@ pub fn may_recur(all: &[Activity], service_recording: ServiceRecording) -> bool 
     is_rare_turn && !all.iter().any(|activity| is_at_start(activity, all, service_recording))
 }
 
-/// Returns a pattern for the read of the written object that precedes most writes. A read before the lock is no begin.
+/// Returns a pattern for the read that precedes most writes: that of the written object, or else the first one after
+/// the lock. A read before the lock is a begin only if the write overwrites what it has read.
 fn preceding_read(own: &Activity, service_recording: ServiceRecording) -> Option<String> {
     let head: String = own.track.example().split_inclusive(' ').take(3).collect();
     let is_own =
@@ -148,14 +174,45 @@ fn preceding_read(own: &Activity, service_recording: ServiceRecording) -> Option
         steps.sort_by_key(|step| step.sent);
         for (position, _) in steps.iter().enumerate().filter(|(_, step)| is_own(step) && !step.reads) {
             let earlier = steps[..position].iter().rev();
-            let mut in_lock = earlier.take_while(|step| step.reads && !step.step.to_lowercase().contains("lock"));
-            reads.extend(in_lock.find(|step| is_own(step)).copied());
+            let is_inside = |step: &&&StepEvent| step.reads && !step.step.to_lowercase().contains("lock");
+            let has_lock = earlier
+                .clone()
+                .find(|step| !is_inside(step))
+                .is_some_and(|step| !is_own(step));
+            let in_lock = earlier.take_while(is_inside);
+            let first = in_lock
+                .clone()
+                .last()
+                .filter(|step| has_lock && !step.object().is_empty());
+            let since_write = steps[..position]
+                .iter()
+                .rev()
+                .take_while(|step| step.reads || !is_own(step));
+            let before_lock = since_write.clone().find(|step| own.track.overwrites() && is_own(step));
+            reads.extend(
+                in_lock
+                    .clone()
+                    .find(|step| is_own(step))
+                    .or(before_lock)
+                    .or(first)
+                    .copied(),
+            );
             writes += 1;
         }
     }
-    let read = reads.first().filter(|_| reads.len() * 2 > writes)?;
+    let count = |read: &StepEvent| reads.iter().filter(|other| other.step == read.step).count();
+    let read = reads.iter().find(|read| count(read) * 2 > writes)?;
     let verb = read.step.split(' ').next()?;
-    Some(format!(r"(?i)^{}\b.*\b{}\b", escape(verb), escape(read.object())))
+    // The key of a lock often begins with the name of what it protects.
+    let (start, end) = match read.protocol {
+        WriteProtocol::Redis => (" ", "(?: |$)"),
+        _ => (r"\b.*\b", r"\b"),
+    };
+    Some(format!(
+        "(?i)^{}{start}{}{end}",
+        escape(verb),
+        escape(read.object()).replace(r"\*", "[^ ]*")
+    ))
 }
 
 /// Returns the lines that occur once in each turn, in their order, and whether each one precedes the work.
