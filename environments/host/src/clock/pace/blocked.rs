@@ -24,10 +24,13 @@ const SENDING: [libc::c_long; 6] = [
     libc::SYS_connect,
 ];
 
-/// Returns the timeout of the call in which a thread sleeps, and the error with which it ends. Fails if the socket
-/// cannot be examined.
+/// Returns the timeout of the call in which a thread sleeps, and the error with which it ends. Fails if the thread
+/// runs, or if the socket cannot be examined.
 pub(super) fn socket_timeout(pid: i32, tid: i32) -> std::io::Result<Option<(Duration, i32)>> {
     let text = read_proc(format!("/proc/{pid}/task/{tid}/syscall")).unwrap_or_default();
+    if text.starts_with("running") {
+        return Err(std::io::ErrorKind::WouldBlock.into());
+    }
     let mut words = text.split(' ');
     let number = words.next().and_then(|word| word.parse().ok()).unwrap_or(-1);
     let read_option = match (RECEIVING.contains(&number), SENDING.contains(&number)) {

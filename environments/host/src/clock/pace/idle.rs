@@ -56,6 +56,8 @@ impl Tracer {
                 if matches!(error.raw_os_error(), Some(libc::EPERM | libc::ENOSYS)) {
                     self.obstacle = Some(format!("the timeouts of sockets cannot be read: {error}"));
                 }
+                // A thread that has woken meanwhile can begin its wait in the same run.
+                thread.runs = None;
                 None
             });
             thread.socket_wait = found.map(|(timeout, error)| SocketWait {
@@ -75,11 +77,11 @@ impl Tracer {
         }
         self.helpers.update(|pid| self.processes.contains_key(&pid));
         let before = self.measure();
+        self.find_running().map_or(Ok(()), Err)?;
+        self.find_socket_waits();
         if self.helpers.threads.iter().any(ThreadProbe::is_busy) {
             return Err(0);
         }
-        self.find_running().map_or(Ok(()), Err)?;
-        self.find_socket_waits();
         (self.measure() == before).then_some(before.0).ok_or(0)
     }
 
