@@ -37,7 +37,7 @@ def run(example: str, wrong: str, flags: list[str], folder: Path, splitbrain: Pa
 
 def check(name: str, folder: Path, options: argparse.Namespace) -> bool:
     """`name` is that of a cause, or the file of a right program."""
-    cause = next((cause for cause in CAUSES if cause["name"] == name), {})
+    cause: dict[str, Any] = next((cause for cause in CAUSES if cause["name"] == name), {})
     is_limit = cause.get("kind") == "limit"
     flags = ["--scenario", cause["row"]] if cause and (is_limit or options.rows) else []
     # A limit needs its fault to meet a write.

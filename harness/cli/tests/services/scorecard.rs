@@ -109,7 +109,7 @@ fn the_failed_rows_run_again_after_a_fix_and_their_cause_is_gone() {
     let search = "test --seed 7 --scenario leader-is-isolated,standby-crashes";
     let crate::common::Ran { out: before, err, .. } = bench.run(search).exits(1);
     assert!(
-        err.contains("\ncause works-after-loss: ")
+        !err.contains("\ncause ")
             && err.contains("\n  violation  leader-is-isolated             c")
             && !err.contains("kinds of anomaly"),
         "{err}"

@@ -104,7 +104,7 @@ pub(super) struct Cause {
 
 /// One way to identify a cause.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Rule {
     pub shows: Fact,
     /// Facts that any runs must show too.
@@ -113,6 +113,9 @@ pub(super) struct Rule {
     /// Facts that no run may show.
     #[serde(default)]
     pub unless: Vec<Fact>,
+    /// Facts that only the trial of a step may show. In a scenario, they show that the harm needs no such fault.
+    #[serde(default)]
+    pub only_in_trials: Vec<Fact>,
     pub evidence: String,
 }
 

@@ -51,7 +51,11 @@ pub fn diagnose(runs: &[(&str, &Reading)]) -> Vec<Diagnosis> {
     let of_run = |run: usize| runs[run].1.clues.iter().map(move |clue| (run, clue));
     let all: Vec<_> = (0..runs.len()).flat_map(of_run).collect();
     let has = |fact: &Fact| all.iter().any(|(_, clue)| clue.fact == *fact);
-    let holds = |rule: &&Rule| rule.needs.iter().all(has) && !rule.unless.iter().any(has);
+    let is_scenario = |run: usize| !runs[run].0.is_empty() && !runs[run].0.starts_with("steps/");
+    let in_scenario = |fact: &Fact| all.iter().any(|(run, clue)| clue.fact == *fact && is_scenario(*run));
+    let holds = |rule: &&Rule| {
+        rule.needs.iter().all(has) && !rule.unless.iter().any(has) && !rule.only_in_trials.iter().any(in_scenario)
+    };
     let has_only_limits = |run| of_run(run).all(|(_, clue)| !clue.is_harm || goes_with_limit(clue.fact));
     let mut free = all.clone();
     let mut shown = Vec::<(&Cause, Diagnosis)>::new();

@@ -509,3 +509,24 @@ fn a_sketch_draws_double_work_from_the_return_of_the_old_leader() {
         json!([[20.0, 25.0]])
     );
 }
+
+#[test]
+fn a_lost_answer_is_no_cause_of_harm_that_a_scenario_shows_too() {
+    let reading = |facts: &[Fact]| {
+        let clue = |fact: &Fact| Clue {
+            is_harm: true,
+            ..Clue::new(*fact, "c1".parse().unwrap())
+        };
+        Reading {
+            clues: facts.iter().map(clue).collect(),
+            ..Reading::default()
+        }
+    };
+    let lost = reading(&[Fact::HarmedByLostAnswer]);
+    let idle = reading(&[Fact::HeldWithoutWork]);
+    for (row, cause) in [("steps/late", "assumes-failure"), ("leader-flaps", "worker-dies")] {
+        let found = diagnose(&[("steps/unanswered", &lost), (row, &idle)]);
+        let found: Vec<_> = found.iter().map(|own| (own.name.as_str(), own.rows.len())).collect();
+        assert_eq!(found, [(cause, 2)]);
+    }
+}
