@@ -123,7 +123,7 @@ fn man_prints_a_topic_as_text() {
     );
     let cause = bench.run("man no-expiry").exits(0).out;
     assert!(
-        cause.contains("Wrong:") && cause.contains("px=10_000") && !cause.contains("wall-clock"),
+        cause.contains("Wrong, as the scenario") && cause.contains("px=10_000") && !cause.contains("wall-clock"),
         "{cause}"
     );
     assert!(bench.run("man plans").exits(2).err.contains("files-and-exit-codes"));
