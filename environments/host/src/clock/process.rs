@@ -28,6 +28,7 @@ const BIRTH: Duration = Duration::from_millis(300);
 /// Maximum time to wait until the injected clock code can be erased safely. Erasing is unsafe while a signal handler
 /// may still return into that code. On timeout, the clocks are restored, but the code stays in memory.
 const LINGER: Duration = Duration::from_secs(3);
+const ELF_HEADER: usize = size_of::<libc::Elf64_Ehdr>();
 
 /// Identifies the program that a process runs. The identity changes with each `exec`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,9 +58,7 @@ pub(super) struct TargetProcess {
     pid: Pid,
     pub identity: ExecIdentity,
     place: Range<u64>,
-    layout: Layout,
-    /// Original bytes of the vDSO, if known.
-    original: Option<Vec<u8>>,
+    layout: &'static Layout,
 }
 
 /// Changes the parameters of a patched process, without reading its block again.
@@ -134,7 +133,7 @@ impl TargetProcess {
         let begin = Instant::now();
         loop {
             let identity = ExecIdentity::from_pid(pid).ok_or(TraceError::Gone)?;
-            match vdso::place(pid.as_raw()) {
+            match vdso::place(pid) {
                 // During `exec`, a process has no vDSO for a moment.
                 Ok(None) if begin.elapsed() < BIRTH => std::thread::sleep(Duration::from_millis(1)),
                 _ => return TargetProcess::find(pid, identity),
@@ -150,32 +149,30 @@ impl TargetProcess {
     fn find(pid: Pid, identity: ExecIdentity) -> Result<TargetProcess, TraceError> {
         let odd =
             |what: &dyn std::fmt::Display| TraceError::Other(format!("failed to skew the clocks of pid {pid}: {what}"));
-        let place = vdso::place(pid.as_raw()).map_err(|e| or_gone(pid, &identity, odd(&e)))?;
+        let place = vdso::place(pid).map_err(|e| or_gone(pid, &identity, odd(&e)))?;
         let Some(place) = place else {
             let why = "the process has no vDSO, so its clocks cannot be skewed (check whether the kernel was booted \
              with vdso=0)";
             return Err(or_gone(pid, &identity, odd(&why)));
         };
+        let layout = vdso::LAYOUT.as_ref().map_err(|e| odd(e))?;
         let mut image = vec![0; usize::try_from(place.end - place.start).unwrap_or(0)];
-        let mut target = TargetProcess {
+        let target = TargetProcess {
             pid,
             identity,
             place,
-            layout: Layout::default(),
-            original: None,
+            layout,
         };
         let memory = target.memory()?;
         memory
             .read_exact_at(&mut image, target.place.start)
             .map_err(|e| or_gone(pid, &target.identity, odd(&e)))?;
-        target.layout = vdso::layout(&image).map_err(|e| odd(&e))?;
-        let room = &image[target.layout.unused_range.clone()];
-        if room.iter().all(|byte| *byte == 0) {
-            target.original = Some(image);
-        } else if VdsoCodeBlock::from_bytes(room.to_vec()).is_none() {
-            return Err(odd(
-                &"the end of its vDSO is not empty, so the clock patch does not fit",
-            ));
+        if image.len() != layout.original.len() || image[..ELF_HEADER] != layout.original[..ELF_HEADER] {
+            return Err(odd(&"it has another vDSO; 32-bit programs are not supported"));
+        }
+        let room = &image[layout.room.clone()];
+        if *room != layout.original[layout.room.clone()] && VdsoCodeBlock::from_bytes(room.to_vec()).is_none() {
+            return Err(odd(&"another tool has changed the end of its vDSO"));
         }
         Ok(target)
     }
@@ -194,12 +191,12 @@ impl TargetProcess {
     }
 
     fn block_at(&self) -> u64 {
-        self.at(self.layout.unused_range.start)
+        self.at(self.layout.room.start)
     }
 
     /// Returns the code that an earlier clock fault has written into the vDSO, or `None` if the process is not patched.
     fn block(&self, memory: &File) -> io::Result<Option<VdsoCodeBlock>> {
-        let mut bytes = vec![0; self.layout.unused_range.len()];
+        let mut bytes = vec![0; self.layout.room.len()];
         memory.read_exact_at(&mut bytes, self.block_at())?;
         let block = VdsoCodeBlock::from_bytes(bytes);
         Ok(block.filter(|block| (stub::HEADER..=block.0.len()).contains(&block.length())))
@@ -264,15 +261,6 @@ impl TargetProcess {
 
     fn new_block(&self, memory: &File) -> Result<VdsoCodeBlock, TraceError> {
         let mut block = stub::fresh().map_err(TraceError::Other)?;
-        if block.0.len() > self.layout.unused_range.len() {
-            return Err(TraceError::Other(format!(
-                "failed to skew the clocks of pid {pid}: its vDSO has {unused} unused bytes, but the patch needs \
-                 {needed}",
-                pid = self.pid,
-                unused = self.layout.unused_range.len(),
-                needed = block.0.len()
-            )));
-        }
         for (n, at) in self.layout.clock_functions.iter().enumerate() {
             if let Some(at) = at {
                 let mut old = [0; JUMP];
@@ -442,7 +430,8 @@ impl TargetProcess {
             self.write(still.memory_file(), self.at(at), &old)?;
         }
         if whole {
-            self.write(still.memory_file(), self.block_at(), &vec![0; block.length()])?;
+            let original = &self.layout.original[self.layout.room.clone()];
+            self.write(still.memory_file(), self.block_at(), original)?;
             self.compare_bytes(still.memory_file())?;
         }
         Ok(Restored {
@@ -452,9 +441,7 @@ impl TargetProcess {
     }
 
     fn compare_bytes(&self, memory: &File) -> Result<(), TraceError> {
-        let Some(original) = &self.original else {
-            return Ok(());
-        };
+        let original = &self.layout.original;
         let mut image = vec![0; original.len()];
         memory.read_exact_at(&mut image, self.place.start)?;
         match image.iter().zip(original).position(|(is, was)| is != was) {

@@ -1,6 +1,6 @@
 //! Defines the layout of the code and data that skew the clocks of a process.
 //!
-//! The code and data form a *block*, which is written into the unused space at the end of the vDSO. The block also
+//! The code and data form a *block*, which is written into the end of the vDSO. The block also
 //! contains the original bytes of the overwritten functions, so that `splitbrain heal` can restore the process after a
 //! crash.
 //!

@@ -1,24 +1,41 @@
 //! Finds the clock functions in the vDSO, a small library that the kernel maps into each process. Programs use the vDSO
 //! to read clocks without a system call.
 //!
-//! The module also finds the unused space at the end of the vDSO. Splitbrain uses this space for the code that skews
-//! the clocks.
-use super::stub::{ENTRIES, JUMP, NAMES};
+//! The module also finds room for the code that skews the clocks. This is the padding at the end of the vDSO, whose size
+//! differs between kernels. If it is too small, the code also covers the last section headers, which no loader reads.
+//! All 64-bit processes have the same image, so that of this process supplies the layout and the original bytes.
+use super::stub::{self, ENTRIES, JUMP, NAMES};
 use crate::linux::tree::read_proc;
 use object::read::elf::{ElfFile64, FileHeader};
 use object::{LittleEndian, Object, ObjectSegment, ObjectSymbol};
+use std::fmt::Display;
 use std::ops::Range;
+use std::sync::LazyLock;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Layout {
+    /// The image without a patch.
+    pub original: Vec<u8>,
     /// Offsets of the clock functions in the image, in the order of [`NAMES`].
     pub clock_functions: [Option<usize>; ENTRIES],
-    /// Unused byte range at the end of the image.
-    pub unused_range: Range<usize>,
+    /// The bytes of the image that the patch occupies.
+    pub room: Range<usize>,
+}
+
+/// The layout of the vDSO of this kernel, or why it cannot be patched.
+pub(super) static LAYOUT: LazyLock<Result<Layout, String>> =
+    LazyLock::new(|| layout(&own_image()?, stub::fresh()?.length()));
+
+fn own_image() -> Result<Vec<u8>, String> {
+    let place = place("self").map_err(|error| error.to_string())?;
+    let place = place.ok_or("the kernel has no vDSO (check whether it was booted with vdso=0)")?;
+    let start = std::ptr::with_exposed_provenance::<u8>(place.start as usize);
+    // SAFETY: this range is mapped and readable.
+    Ok(unsafe { std::slice::from_raw_parts(start, (place.end - place.start) as usize) }.to_vec())
 }
 
 /// Returns the address range of a process's vDSO, or `None` if the process has no vDSO.
-pub(super) fn place(pid: i32) -> Result<Option<Range<u64>>, std::io::Error> {
+pub(super) fn place(pid: impl Display) -> Result<Option<Range<u64>>, std::io::Error> {
     let maps = read_proc(format!("/proc/{pid}/maps"))?;
     let line = maps.lines().find(|line| line.ends_with("[vdso]"));
     Ok(line.and_then(|line| {
@@ -27,10 +44,9 @@ pub(super) fn place(pid: i32) -> Result<Option<Range<u64>>, std::io::Error> {
     }))
 }
 
-/// Finds the clock functions and the unused space of a vDSO image. Fails if the image cannot be patched.
-pub(super) fn layout(image: &[u8]) -> Result<Layout, String> {
-    let elf = ElfFile64::<LittleEndian>::parse(image)
-        .map_err(|e| format!("its vDSO is not a 64-bit ELF image ({e}); 32-bit programs are not supported"))?;
+/// Finds the clock functions of a vDSO image, and room for a patch of `length` bytes.
+fn layout(image: &[u8], length: usize) -> Result<Layout, String> {
+    let elf = ElfFile64::<LittleEndian>::parse(image).map_err(|e| format!("its vDSO is no 64-bit ELF image ({e})"))?;
     let mut entries = [None; ENTRIES];
     for (entry, name) in entries.iter_mut().zip(NAMES) {
         let Some(name) = name else { continue };
@@ -53,16 +69,20 @@ pub(super) fn layout(image: &[u8]) -> Result<Layout, String> {
             function = NAMES[0].unwrap_or_default()
         ));
     }
-    // The unused space begins after the last segment and after the section headers.
     let header = elf.elf_header();
     let headers = u64::from(header.e_shentsize(LittleEndian)) * u64::from(header.e_shnum(LittleEndian));
+    let padding = (header.e_shoff(LittleEndian) + headers) as usize;
     let segments = elf.segments().map(|segment| segment.file_range());
-    let ends = segments.chain([(header.e_shoff(LittleEndian), headers)]);
-    let end = ends.map(|(at, size)| at.saturating_add(size)).max().unwrap_or(u64::MAX);
-    let end = usize::try_from(end).unwrap_or(usize::MAX).min(image.len());
+    let loaded = segments.map(|(at, size)| at + size).max().unwrap_or_default() as usize;
+    let latest = image.len().saturating_sub(length) / 16 * 16;
+    if latest < loaded {
+        return Err(format!("its vDSO has no room for a patch of {length} bytes"));
+    }
+    let start = padding.max(loaded).next_multiple_of(16).min(latest);
     Ok(Layout {
+        original: image.to_vec(),
         clock_functions: entries,
-        unused_range: end.next_multiple_of(16).min(image.len())..image.len(),
+        room: start..start + length,
     })
 }
 
@@ -70,21 +90,10 @@ pub(super) fn layout(image: &[u8]) -> Result<Layout, String> {
 mod tests {
     use super::*;
 
-    fn own() -> Vec<u8> {
-        let place = place(std::process::id().cast_signed())
-            .unwrap()
-            .expect("this process has a vDSO");
-        let length = usize::try_from(place.end - place.start).unwrap();
-        let at = std::ptr::with_exposed_provenance::<u8>(usize::try_from(place.start).unwrap());
-        // SAFETY: this range is mapped and readable.
-        unsafe { std::slice::from_raw_parts(at, length) }.to_vec()
-    }
-
     #[test]
     fn the_functions_are_where_the_loader_finds_them() {
-        let layout = layout(&own()).unwrap();
-        let place = place(std::process::id().cast_signed()).unwrap().unwrap();
-        for (name, entry) in NAMES.iter().zip(layout.clock_functions) {
+        let place = place("self").unwrap().unwrap();
+        for (name, entry) in NAMES.iter().zip(LAYOUT.as_ref().unwrap().clock_functions) {
             let Some(name) = name else { continue };
             let name = std::ffi::CString::new(*name).unwrap();
             // SAFETY: both names are C strings, and the vDSO is loaded in every process.
@@ -98,29 +107,14 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_and_nothing_is_in_it() {
-        let image = own();
-        let room = layout(&image).unwrap().unused_range;
-        assert!(room.len() >= super::super::stub::fresh().unwrap().0.len(), "{room:?}");
-        assert!(image[room].iter().all(|byte| *byte == 0));
-    }
-
-    #[test]
-    fn an_image_that_is_none_is_refused_and_never_read_beyond() {
-        assert!(layout(b"\x7fELF\x01\x01 and more").unwrap_err().contains("32-bit"));
-        let image = own();
-        for cut in 0..image.len() {
-            let _ = layout(&image[..cut]);
-        }
-        let mut state = 1_u64;
-        for _ in 0..2_000 {
-            let mut image = image.clone();
-            for _ in 0..4 {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                let at = (state >> 33) as usize % 0x600;
-                image[at] = (state >> 20) as u8;
-            }
-            let _ = layout(&image);
-        }
+    fn a_patch_covers_section_headers_only_if_the_padding_is_too_small() {
+        let mut image = own_image().unwrap();
+        image.extend([0; 4096]);
+        let length = stub::fresh().unwrap().length();
+        let roomy = layout(&image, length).unwrap().room;
+        assert!(image[roomy.clone()].iter().all(|byte| *byte == 0));
+        let without_padding = &image[..roomy.start];
+        assert!(layout(without_padding, length).unwrap().room.end <= roomy.start);
+        assert!(layout(without_padding, 4096).unwrap_err().contains("no room"));
     }
 }

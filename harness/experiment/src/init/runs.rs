@@ -203,11 +203,11 @@ impl<'a> Runs<'a> {
             return self.survey_ticks();
         }
         let findings = self.survey_at(self.surveyed.speed.unwrap_or(Speed::Auto));
-        match self.obstacle.take().filter(|_| findings.is_err()) {
+        match self.obstacle.take() {
             Some(why) if !self.harness.cancellation.was_interrupted() => {
-                let why = &why;
-                self.harness.report(Progress::Narrowed { dropped: "speed", why });
-                self.survey_at(Speed::REAL)
+                let step = format!("idle time is not skipped, because {why}");
+                self.harness.report(Progress::Discovering(&step));
+                findings.or_else(|_| self.survey_at(Speed::REAL))
             }
             _ => findings,
         }
