@@ -427,7 +427,8 @@ impl Model {
         let expiry = options
             .windows(2)
             .find_map(|pair| expiry(&pair[0], pair.get(1), origin.time));
-        let is_exclusive = has(b"nx") || (is_in_script && expiry.is_some());
+        // Symfony tests the server with a key that expires at once.
+        let is_exclusive = has(b"nx") || (is_in_script && expiry > Some(origin.time + TOLERANCE));
         let is_named = scope.is_whole_name(&String::from_utf8_lossy(&name.1));
         let is_wanted = is_exclusive || is_named || self.keys.contains_key(name);
         let Some(key) = is_wanted.then(|| self.follow(name, scope)).flatten() else {

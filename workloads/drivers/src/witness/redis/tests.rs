@@ -63,6 +63,15 @@ fn a_refused_command_changes_nothing_and_a_script_has_its_sender() {
 }
 
 #[test]
+fn a_key_that_a_script_lets_expire_at_once_is_no_lock() {
+    assert!(events("0 c1 EVAL script 1 k; 0 lua SET k 1 PX 1; 50 =").is_empty());
+    assert_eq!(
+        events("0 c1 EVAL script 1 k; 0 lua SET k 1 PX 900; 50 = 1 900").len(),
+        1
+    );
+}
+
+#[test]
 fn only_a_transaction_gives_a_lock_its_expiry_at_once() {
     let separate = "0 c1 SETNX k 1; 1 c1 EXPIRE k 2; 50 = 1 2001";
     assert_eq!(events(separate), ["Granted c1 by c1 forever", "Renewed c1 by c1 2000"]);

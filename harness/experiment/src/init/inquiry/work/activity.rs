@@ -9,6 +9,7 @@ use crate::init::inquiry::recording::Episode;
 use crate::init::inquiry::shapes::gaps;
 use crate::init::inquiry::wording::words;
 use regex::{Regex, escape};
+use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -65,6 +66,8 @@ pub struct Activity<'a> {
     /// Whether it takes or renews a lock, or the server lets only one replica win it. It then stays exclusive even if
     /// the work does not.
     pub is_locking: bool,
+    /// Whether it is locking only because it has a condition, as the fenced write of a correct program has.
+    pub is_fenced: bool,
     pub is_error: bool,
     /// Whether the replicas take a lock anew for each repetition.
     pub is_turn: bool,
@@ -95,6 +98,8 @@ impl<'a> Activity<'a> {
             .refused
             .iter()
             .any(|(host, time)| *host != first && *time < service_recording.fault_free_until());
+        let is_of_lock =
+            is_contested || UPKEEP.is_match(track.example()) || locks.iter().any(|name| acts_on(track, name));
         let mut activity = Activity {
             id,
             track,
@@ -106,9 +111,9 @@ impl<'a> Activity<'a> {
                 true => words::is_claim(track.regex.as_str()),
                 // A controller with a Lease has no second lock, and each update of its objects is conditional.
                 false if !locks.is_empty() && OF_KUBERNETES.is_match(track.example()) => false,
-                false if is_contested || track.is_conditional() || UPKEEP.is_match(track.example()) => true,
-                false => locks.iter().any(|name| acts_on(track, name)),
+                false => is_of_lock || track.is_conditional(),
             },
+            is_fenced: !is_of_lock && track.is_conditional(),
             is_error: track.is_line && words::is_error_report(track.example()),
             is_turn: false,
         };
@@ -195,7 +200,9 @@ impl<'a> Activity<'a> {
             () if !goes_on && is_exclusive && began_fault_free && hosts > 1 => Behaviour::Once,
             () if !goes_on => Behaviour::Passing,
             () if best == Some(Meaning::Key) => Behaviour::Keyed,
-            () if self.outlasts_grants(service_recording) => Behaviour::Moves,
+            () if self.outlasts_grants(service_recording) || self.follows_refusals(service_recording) => {
+                Behaviour::Moves
+            }
             () if self
                 .twice()
                 .is_some_and(|jobs| self.is_routine(jobs, service_recording)) =>
@@ -244,6 +251,26 @@ impl<'a> Activity<'a> {
         };
         let keys: BTreeSet<_> = all.iter().map(|grant| grant.key.as_str()).collect();
         keys.into_iter().any(is_of_lock)
+    }
+
+    /// Like [`Activity::outlasts_grants`], for a lock without a witness. Each replica after the first one has begun
+    /// when the server accepted a request that it had refused before.
+    fn follows_refusals(&self, service_recording: ServiceRecording) -> bool {
+        let mut hosts = BTreeSet::new();
+        let samples = self.fault_free(service_recording).iter();
+        let firsts: Vec<_> = samples.filter(|sample| hosts.insert(sample.host)).collect();
+        let has_waited = |pair: &[&&Sample]| {
+            let steps = service_recording.view.recording.steps.iter();
+            let own = steps.filter(|(host, step)| *host == pair[1].host && step.sent < pair[1].time);
+            let own = own.map(|(_, step)| step);
+            let Some(refusal) = own.clone().rfind(|step| step.outcome == WriteOutcome::Fail) else {
+                return false;
+            };
+            let last = own.rev().find(|step| step.step == refusal.step);
+            refusal.sent > pair[0].time + BURST
+                && last.is_some_and(|step| step.outcome == WriteOutcome::Ok && step.sent + BURST > pair[1].time)
+        };
+        firsts.len() > 1 && firsts.windows(2).all(has_waited) && self.has_own_timers(service_recording, false)
     }
 
     /// Returns `true` if each replica goes through all values on its own timer, as it does with a heartbeat.

@@ -56,7 +56,7 @@ fn is_update_under_lock(own: &Activity, service_recording: ServiceRecording) -> 
     for grant in all.filter(|grant| grant.start.1 < service_recording.fault_free_until()) {
         *grants.entry(&grant.key).or_default() += 1;
     }
-    own.track.overwrites()
+    (own.track.overwrites() || own.is_fenced)
         && alternates(&turns)
         && grants.values().any(|count| count * 2 >= turns.len())
         && preceding_read(own, service_recording).is_some()
@@ -66,7 +66,8 @@ fn is_update_under_lock(own: &Activity, service_recording: ServiceRecording) -> 
 pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> bool {
     let is_work = !own.is_locking && !own.is_error && own.behaviour != Behaviour::Passing;
     let has_value = own.proposed_value(all, service_recording).is_some();
-    if is_work && own.period <= RARE && is_update_under_lock(own, service_recording) {
+    let is_fenced_work = own.is_fenced && own.behaviour != Behaviour::Passing;
+    if (is_work || is_fenced_work) && own.period <= RARE && is_update_under_lock(own, service_recording) {
         // The new values of a balance look like jobs.
         return true;
     } else if is_work && service_recording.tracks.are_turns {
@@ -88,6 +89,13 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
         .grants()
         .filter(|grant| service_recording.recurs(grant))
         .count();
+    // A heartbeat also has requests around it that look like claims, but it does not depend on them.
+    let is_heartbeat = own.behaviour == Behaviour::Everyone && preceding_read(own, service_recording).is_none();
+    let locks = if is_heartbeat {
+        recurring
+    } else {
+        recurring.max(claims.len())
+    };
     // A leader renews its lease between its turns too.
     let is_enclosed = |pair: &[Turn]| {
         let host = pair[0][0].host;
@@ -103,7 +111,7 @@ pub fn takes_turns(own: &Activity, all: &[Activity], service_recording: ServiceR
     };
     match own.period > RARE {
         true => turns.len() > 1 && turns.windows(2).all(is_enclosed),
-        false => alternates(&turns) && !is_queued && recurring.max(claims.len()) * 4 >= turns.len() * 3,
+        false => alternates(&turns) && !is_queued && locks * 4 >= turns.len() * 3,
     }
 }
 
