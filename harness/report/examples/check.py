@@ -18,6 +18,8 @@ from typing import Any
 
 FOLDER = Path(__file__).resolve().parent
 CAUSES = tomllib.loads((FOLDER.parent / "src/causes/catalogue.toml").read_text())["cause"]
+# The remedy for VRRP covers only an isolated router. One that is killed or frozen still keeps its address.
+ROWS = {"keepalived.sh": ["--scenario", "leader-is-isolated"]}
 
 
 def run(example: str, wrong: str, flags: list[str], folder: Path, splitbrain: Path) -> tuple[int, Any]:
@@ -39,7 +41,7 @@ def check(name: str, folder: Path, options: argparse.Namespace) -> bool:
     """`name` is that of a cause, or the file of a right program."""
     cause: dict[str, Any] = next((cause for cause in CAUSES if cause["name"] == name), {})
     is_limit = cause.get("kind") == "limit"
-    flags = ["--scenario", cause["row"]] if cause and (is_limit or options.rows) else []
+    flags = ["--scenario", cause["row"]] if cause and (is_limit or options.rows) else [*ROWS.get(name, [])]
     # A limit needs its fault to meet a write.
     flags += ["--rounds", "6"] if is_limit else []
     began = time.monotonic()

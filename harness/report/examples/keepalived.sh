@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs keepalived for one virtual address. The host s1 is the gateway.
+# Runs keepalived for one virtual address. A Redis server plays the gateway.
 TRACKING="track_script {
     gateway
   }"
@@ -7,7 +7,7 @@ TRACKING="track_script {
 main() {
     cat >keepalived.conf <<END
   vrrp_script gateway {
-    script "/usr/bin/redis-cli -h s1 ping"
+    script "/usr/bin/redis-cli -h $GATEWAY ping"
     interval 1
     timeout 1
     fall 1

@@ -3,8 +3,8 @@
 LIMITS="--min-replicas-to-write 1 --min-replicas-max-lag 2"
 
 add() {
-    # The write counts only when a replica has it too.
-    printf 'SADD rows %s\nWAIT 1 500\n' "$1" | redis-cli | tr '\n' ' ' | tee /dev/stderr | grep -q '^1 [12] $'
+    # The write counts only when both replicas have it too, because each of them can be promoted.
+    printf 'SADD rows %s\nWAIT 2 100\n' "$1" | redis-cli | tr '\n' ' ' | tee /dev/stderr | grep -q '^1 2 $'
 }
 
 serve() {

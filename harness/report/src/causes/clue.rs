@@ -15,6 +15,8 @@ pub(crate) enum Fact {
     WroteAfterStepDown,
     /// Two hosts went on writing or running jobs after a fault, and the plan does not show what they believed.
     KeptWriting,
+    /// The same, while the server showed that the lock of one of them had passed to the other.
+    WorkedBeyondLock,
     /// An old leader wrote shortly after its pause, and then stopped.
     WroteAfterPause,
     /// The same after the servers had lost its lock.

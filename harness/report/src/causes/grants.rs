@@ -164,6 +164,32 @@ pub(super) fn of_loss(course: &Course, old: &Reign, new: &Reign) -> Option<Clue>
     (is_due && !has_renewed).then(|| clue.about(&fault.description))
 }
 
+/// Returns a clue if one host of `rivals` had lost its lock to the other, and worked on for longer than a fault or a
+/// retransmission can have kept this from it.
+pub(super) fn beyond_lock(course: &Course, rivals: &Clue) -> Option<Clue> {
+    let all = course.grants.grants();
+    let of_host = |host: Name, other: Name| {
+        let own = all.iter().rfind(|grant| grant.holder == Some(host))?;
+        let of_key = all.iter().filter(|grant| grant.key() == own.key());
+        let mut later = of_key.filter(|grant| grant.from() > own.from());
+        later.clone().all(|grant| grant.holder.is_some()).then_some(())?;
+        let taken = later.find(|grant| grant.holder == Some(other))?.from().time;
+        let process = course.start_of(host, own.from().time);
+        let mut work = course.work.get(&host)?.iter().copied();
+        let last = work.rfind(|at| course.start_of(host, *at) == process)?;
+        let hits = course.hits(host, own.from().time, last);
+        let ends = hits.iter().map(|(effect, fault)| match effect {
+            Effect::LosesLock | Effect::Killed => fault.from,
+            Effect::Silence | Effect::DeadConnections => fault.to + fault.duration(),
+            _ => fault.to,
+        });
+        let is_late = ends.fold(taken, Nanos::max) + course.notice() < last;
+        let clue = Clue::new(Fact::WorkedBeyondLock, host).beside(other, last - taken);
+        is_late.then(|| clue.about(own.key()))
+    };
+    of_host(rivals.host, rivals.other?).or_else(|| of_host(rivals.other?, rivals.host))
+}
+
 /// Returns `true` if witnesses have seen locks, and a time or a session ends each of them.
 pub(super) fn all_expire(course: &Course) -> bool {
     let mut events = course.grants.grants().iter().flat_map(|grant| &grant.events);

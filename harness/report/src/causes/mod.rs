@@ -191,6 +191,9 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         DurableWrites => writes::of_loss(course, anomaly).into_iter().collect::<Vec<_>>(),
         _ => Vec::new(),
     };
+    for clue in clues.iter_mut().filter(|clue| clue.fact == Fact::KeptWriting) {
+        *clue = grants::beyond_lock(course, clue).unwrap_or(clue.clone());
+    }
     if anomaly.severity == Severity::Hazard && anomaly.is_brief_overlap() {
         clues.retain(|clue| matches!(clue.fact, Fact::BrieflyAfterPause | Fact::BrieflyAfterLostLock));
     }

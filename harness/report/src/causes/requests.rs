@@ -125,9 +125,11 @@ pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         true => Fact::TwoWithoutFault,
         false => Fact::KeptWriting,
     };
-    let of_grants = pairs
-        .iter()
-        .find_map(|(own, other)| grants::without_grant(course, own, other));
+    let of_grants = grants::of_loss(course, old, new).or_else(|| {
+        pairs
+            .iter()
+            .find_map(|(own, other)| grants::without_grant(course, own, other))
+    });
     let of_shutdown = || {
         pairs
             .iter()

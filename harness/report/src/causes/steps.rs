@@ -107,8 +107,17 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     // A replica that works without leading has not taken the answer for a lease.
     let mut reigns = course.reigns.iter().filter(|reign| reign.host == *host);
     let claims = !course.shape.has_leaders() || reigns.any(|reign| reign.gave_up.unwrap_or(reign.ended) > released);
-    // Replicas that fail at each start do not wait for a lock. They refuse what the crash has left.
-    let keep_failing = course.starts.iter().any(|(_, start)| *start >= middle(anomaly));
+    // Replicas that fail at each start refuse what the crash has left, unless they give up after their own claims.
+    let is_claimed = |lock: &StepEvent| {
+        let mut later = course
+            .steps
+            .values()
+            .flatten()
+            .filter(|step| step.sent >= middle(anomaly));
+        later.any(|step| step.step == lock.step && step.outcome == WriteOutcome::Fail)
+    };
+    let keep_failing =
+        course.starts.iter().any(|(_, start)| *start >= middle(anomaly)) && !lock.is_some_and(is_claimed);
     // Such as a heartbeat. Its sender has waited as in any silence.
     let is_beside_lock = course.shape.has_leaders()
         && !request.is_work

@@ -1,6 +1,6 @@
 //! Finds the clues in a tick that was missed, or that a change of the time has repeated.
 use super::clue::{Clue, Fact};
-use super::course::Course;
+use super::course::{Course, Effect};
 use splitbrain_core::calendar::{TickEvent, TickStep, TimeChange};
 use splitbrain_core::{Anomaly, Body, Event, FaultKind, Guarantee};
 
@@ -32,10 +32,12 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Option<Vec<Clue>> {
     }
     let missed = tick(&events[0])?;
     let due = events[0].time;
-    let is_disturbed = course
-        .faults
-        .iter()
-        .any(|fault| fault.from <= due && due <= fault.to + course.lease);
+    // A lost answer or a slow network does not keep a job from starting.
+    let blocks = |host| {
+        let mut hits = course.hits(host, due - course.lease, due).into_iter();
+        hits.any(|(effect, _)| effect != Effect::Other)
+    };
+    let is_disturbed = course.candidates().any(blocks);
     let fact = match missed.change {
         Some(TimeChange::Forward) if course.faults.is_empty() => Fact::TickInSkippedHour,
         None if is_disturbed && !course.plan.fault_kinds().contains(&FaultKind::Clock) => Fact::TickNotCaughtUp,
