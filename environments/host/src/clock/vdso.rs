@@ -1,8 +1,10 @@
 //! Finds the clock functions in the vDSO, a small library that the kernel maps into each process. Programs use the vDSO
 //! to read clocks without a system call.
 //!
-//! The module also finds room for the code that skews the clocks. This is the padding at the end of the vDSO, whose size
-//! differs between kernels. If it is too small, the code also covers the last section headers, which no loader reads.
+//! The module also finds room for the code that skews the clocks. This is the padding at the end of the vDSO, whose
+//! size differs between kernels. If it is too small, the code also covers the last section headers, which no loader
+//! reads.
+//!
 //! All 64-bit processes have the same image, so that of this process supplies the layout and the original bytes.
 use super::stub::{self, ENTRIES, JUMP, NAMES};
 use crate::linux::tree::read_proc;

@@ -70,6 +70,7 @@ const TIMERS: &[c_long] = &[
 pub(super) const READINGS: &[c_long] = &[
     libc::SYS_clock_gettime,
     libc::SYS_gettimeofday,
+    libc::SYS_times,
     #[cfg(target_arch = "x86_64")]
     libc::SYS_time,
 ];

@@ -110,6 +110,7 @@ pub(super) fn correct_reading(call: &Call, result: i64, memory: &File, parameter
     let (clock, address, unit) = match call.number {
         libc::SYS_clock_gettime => (call.int(0), call.arguments[1], Some(Unit::Timespec)),
         libc::SYS_gettimeofday => (libc::CLOCK_REALTIME, call.arguments[0], Some(Unit::Timeval)),
+        libc::SYS_times => (libc::CLOCK_MONOTONIC, 0, None),
         _ => (libc::CLOCK_REALTIME, call.arguments[0], None),
     };
     if result < 0 || !is_paced(clock) {
@@ -124,7 +125,12 @@ pub(super) fn correct_reading(call: &Call, result: i64, memory: &File, parameter
         .iter()
         .position(|clock| clock.id == precise)
         .expect("the clock is paced");
-    let time = parameters.0[index].skewed_time(crate::clock::skew_params::read(clock));
+    let real = crate::clock::skew_params::read(clock);
+    let time = parameters.0[index].skewed_time(real);
+    if call.number == libc::SYS_times {
+        // The result counts hundredths of a second from an arbitrary origin.
+        return result + (time - real) / (SECOND / 100);
+    }
     // The address can be null.
     let _ = match unit {
         Some(unit) => memory.write_all_at(&unit.encode(time), address),
