@@ -243,9 +243,11 @@ impl Ledger {
 
     /// Returns `true` while the fault of a step is not in place. The next fault would provoke the step too early.
     pub(crate) fn is_arming(&self) -> bool {
+        let is_of_step =
+            |action: &Action| matches!(action.impairment(), Some(Impairment::Step(_) | Impairment::Message(_)));
         self.open
             .iter()
-            .any(|fault| fault.state == State::Injecting && fault.effect.injection.step_fault().is_some())
+            .any(|fault| fault.state == State::Injecting && is_of_step(&fault.effect.injection))
     }
 
     /// Leaves the fault of a step only on `host`, which has sent the request. Returns its planned duration, once.

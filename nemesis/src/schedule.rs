@@ -138,7 +138,13 @@ impl Schedule {
             if let Some(obstacle) = of_write.or(entry.step_fault().and(plan.obstacle_to_steps())) {
                 return Err(format!("the fault {} needs {obstacle}", entry.fault.name()));
             }
+            let is_of_request = entry.step_fault().is_some_and(|fault| fault.message().is_none());
             let planned = match entry.at < plan.time_limit {
+                _ if is_of_request && !plan.deploy.has_candidates() => Err(
+                    "members have only steps such as \"message 3 of link 1\", for request-is-late and \
+                     step-is-unanswered"
+                        .to_string(),
+                ),
                 _ if entry.upgrade && plan.upgrade_to.is_none() => {
                     Err("the key `upgrade` needs a program: set --upgrade-to".to_string())
                 }

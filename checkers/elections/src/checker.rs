@@ -50,10 +50,11 @@ impl Topic {
 }
 
 /// Guarantees that are judged by what the system did. The checkers of beliefs use their results.
-const STRONG_EVIDENCE: [Guarantee; 3] = [
+const STRONG_EVIDENCE: [Guarantee; 4] = [
     Guarantee::DurableWrites,
     Guarantee::OrderedEffects,
     Guarantee::ExclusiveWork,
+    Guarantee::Convergence,
 ];
 
 /// Checks one property of a history, event by event, and returns a verdict.

@@ -28,8 +28,10 @@ mod checker;
 mod clean_takeover;
 mod clients;
 mod contact;
+mod convergence;
 mod coverage;
 mod damage;
+mod disruptions;
 mod durability;
 mod effects;
 mod estimates;
@@ -66,6 +68,7 @@ mod overload;
 mod phase_extender;
 mod progress;
 mod quiet_periods;
+mod quorum;
 mod rate;
 mod real_time;
 mod recovery;
@@ -141,6 +144,8 @@ pub const CHECKERS: &[CheckerInfo] = &[
     witness::LOCK_EXPIRY,
     witness::BOUNDED_EXPIRY,
     witness::LOCK_CONTINUITY,
+    convergence::CHECKER,
+    quorum::CHECKER,
     leader_per_epoch::CHECKER,
     observers::CHECKER,
     durability::REIGNS,
@@ -192,6 +197,7 @@ const JOB_CHECKERS: &[CheckerInfo] = &[
     work_gaps::CHECKER,
     write_order::CHECKER,
     takeovers::CHECKER,
+    disruptions::CHECKER,
     witness::UNCONFIRMED_LEADERS,
 ];
 

@@ -13,6 +13,7 @@
 //! - A host works although it should not. The run waits for the end of all excuses, and then for a proof.
 //! - The work has not resumed since the last fault, or is so rare that the run has too few lines for a verdict.
 //! - A fault of the network has interrupted the writes of a host, and TCP may still deliver one.
+//! - Two members lead. They get the time in which they must merge ([`crate::convergence`]).
 //! - A job runs for the second time, and a run of it has not finished.
 //! - The plan has effects but no work lines, so nothing shows a late writer, and an excuse still applies.
 //!
@@ -20,6 +21,7 @@
 //! A lock of the jobs that has no expiry is awaited for the recovery bound after the last job.
 use crate::checker::Checker;
 use crate::clean_takeover::CleanTakeover;
+use crate::convergence;
 use crate::excuses::{self, notice_time};
 use crate::state::State;
 use crate::stuck_lock;
@@ -179,16 +181,21 @@ impl OpenAnomalies {
         !silent.is_empty() && !self.state.shape.is_once() && known.into_iter().flatten().min().is_some_and(is_early)
     }
 
+    fn has_stray_work(&self, now: Nanos) -> bool {
+        let reports = self.state.header.plan.witness_heartbeat().unwrap_or_default() * 3;
+        self.last_stray
+            .is_some_and(|last| now < last + self.silence().max(reports))
+    }
+
     fn has_open_double_work(&self, now: Nanos) -> bool {
         let answer_time = ANSWER_TIME * u64::from(self.state.header.plan.polling_factor());
         let time_of_proof = (self.line_delay + answer_time) * u64::from(PROOF_LINES);
         // A single line is a proof only after two reports of a witness.
         let reports = self.state.header.plan.witness_heartbeat().unwrap_or_default() * 3;
         let time_of_proof = time_of_proof.max(reports);
-        let silence = self.silence().max(reports);
         let time_of_proof = time_of_proof.max(self.round() * PROOF_ROUNDS);
         let is_proven = |(first, lines)| lines >= PROOF_LINES && now >= first + time_of_proof;
-        self.last_stray.is_some_and(|last| now < last + silence) && !self.unexcused.is_some_and(is_proven)
+        self.has_stray_work(now) && !self.unexcused.is_some_and(is_proven)
     }
 
     /// A paused host needs one round of its work to show whether it goes on.
@@ -297,6 +304,9 @@ impl PhaseExtender for OpenAnomalies {
         let limit = (notice_time(&self.state) * 3).max(self.state.max_recovery_time().unwrap_or_default());
         let awaits_proof = now < began + limit + self.round() * PROOF_ROUNDS && self.has_open_double_work(now);
         let awaits_release = self.awaits_release(now);
+        let awaits_merger = self.state.promise_for(Guarantee::Convergence).is_some()
+            && (self.state.beliefs.leaders().iter().count() > 1 || self.has_stray_work(now))
+            && now < convergence::deadline(&self.state, began);
         let mut is_open = || {
             self.awaits_work(began, now)
                 || self.awaits_rare_work(now)
@@ -304,6 +314,6 @@ impl PhaseExtender for OpenAnomalies {
                 || self.has_excused_effects(now)
                 || self.has_open_job(now)
         };
-        awaits_proof || awaits_release || (now < began + limit && is_open())
+        awaits_proof || awaits_release || awaits_merger || (now < began + limit && is_open())
     }
 }

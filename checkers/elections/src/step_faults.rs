@@ -16,7 +16,10 @@ pub const STEPS: &str = "steps";
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: STEPS,
     about: "the fault of a step has caught its request",
-    applies: |header| header.plan.script.iter().any(|entry| entry.step_fault().is_some()),
+    applies: |header| {
+        let mut faults = header.plan.script.iter().filter_map(|entry| entry.step_fault());
+        faults.any(|fault| fault.message().is_none())
+    },
     new: || Box::new(StepFaults),
 };
 

@@ -29,6 +29,12 @@ macro_rules! table {
 table! {
     /// too many hosts lead or work at once
     Overlap: Promised, Overlap, [Exclusion, StepDown, ExclusiveWork];
+    /// two members stay leaders although no fault is active
+    LastingRivals: Promised, Earlier, [Convergence];
+    /// a member begins to lead without a majority
+    MinorityElection: Promised, Nearby, [Quorum];
+    /// a leader goes on without a majority for longer than it may need to step down
+    MinorityReign: Hazard, None, [Quorum];
     /// a job runs on two hosts at once
     JobOverlap: Promised, Nearby, [ExclusiveWork];
     /// two turns overlap
@@ -108,7 +114,7 @@ table! {
     UnseenStart: Hazard, None, [Recovery];
     /// the job of a tick does not start, or does not end
     MissedTick: Hazard, None, [Recovery];
-    /// the leader changes without a fault, or is the wrong one at the end
+    /// the leader changes without need, or is the wrong one at the end
     Unrest: Promised, AnyHost, [Stability, FinalAgreement, HighestLeads];
     /// a standby does not take over at the end
     StuckStandby: Promised, Earlier, [Standbys];

@@ -44,6 +44,8 @@ fn has_evidence(guarantee: Guarantee, header: &Header) -> bool {
         Outage => deploy.client.iter().any(|client| client.max_outage.is_some()),
         DurableWrites | ReplicaAgreement if deploy.has_clients() => true,
         DurableWrites => deploy.workload.is_some(),
+        Convergence => header.plan.has_members(),
+        Quorum => deploy.quorum == Some(true),
         TokenPerReign | TokensInRealTime | LeaseDuration | ElectionKey | AppliedAgreement | ReplicaAgreement => {
             signal.is_none()
         }
@@ -85,6 +87,8 @@ fn requirement(guarantee: Guarantee) -> &'static str {
         DurableWrites => "[deploy.workload] or [deploy.client], and a rate above 0",
         ExclusiveWork => "the key work, writes or finished in the table observe",
         OrderedEffects => "[deploy.effects], or the key writes in the table observe",
+        Convergence => "members that elect one leader among themselves",
+        Quorum => "members, and quorum = true in [deploy]",
         Standbys => "--check-standbys",
         Progress | Stability => "a workload other than lock",
         FatalLines => "an environment with real hosts",

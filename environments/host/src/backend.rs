@@ -186,6 +186,8 @@ pub struct HostBackendConfig {
     pub use_fault_disks: bool,
     /// Whether the hosts get a pacer.
     pub skips_time: bool,
+    /// Whether the programs may talk by broadcast or multicast, so that a fault of a link must hit these packets too.
+    pub has_broadcasts: bool,
     /// Kind of fault that the backend deliberately does not inject. Self-tests use this setting to check that the
     /// harness notices a fault without effect.
     pub fault_bypass: Option<FaultBypass>,

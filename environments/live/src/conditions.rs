@@ -87,6 +87,7 @@ impl ActiveFaults {
         let of_impairment = |((_, host), impairment): (&(u32, Name), &Impairment)| match impairment {
             Impairment::Reject(links) if links.to_vec().contains(&link) => Path::Cut,
             Impairment::Connection(_) | Impairment::Write(_) | Impairment::Step(_) if *host == link.src => Path::Held,
+            Impairment::Message(fault) if (*host, fault.peer) == (link.src, link.dst) => Path::Held,
             Impairment::Corrupt(_) | Impairment::Point(_) if *host == link.dst => Path::Held,
             _ => Path::Open,
         };

@@ -27,6 +27,7 @@ const PAGES: &[(&str, &str)] = pages![
     "clients",
     "witness",
     "tls",
+    "members",
     "writes",
     "definitions",
     "faults",

@@ -191,6 +191,9 @@ pub struct Deploy {
     /// Table about [connections with TLS](tls.md). Default: the run reads those whose keys it gives to its hosts.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: Tls,
+    /// For [members that elect among themselves](members.md): whether a leader needs a majority.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quorum: Option<bool>,
 }
 
 impl Default for Deploy {
@@ -229,6 +232,7 @@ impl Default for Deploy {
             load: None,
             invariants: BTreeMap::new(),
             tls: Tls::default(),
+            quorum: None,
         }
     }
 }

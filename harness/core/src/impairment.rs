@@ -11,6 +11,7 @@ pub use requests::{Answer, FailingRequests};
 
 use crate::fault::FaultKind;
 use crate::link::LinkSet;
+use crate::messages::{MessageFate, MessageFault};
 use crate::name::Name;
 use crate::named::named_enum;
 use crate::point::Point;
@@ -44,6 +45,8 @@ pub enum Impairment {
     Write(WriteFault),
     /// The next request of a step, or its answer, is caught.
     Step(StepFault),
+    /// One message between the host and a peer is caught.
+    Message(MessageFault),
 }
 
 impl Impairment {
@@ -61,6 +64,8 @@ impl Impairment {
             Impairment::Write(WriteFault::Late) => FaultKind::LateWrite,
             Impairment::Write(WriteFault::LostAnswer) => FaultKind::LostAnswer,
             Impairment::Step(fault) => fault.disturbance.kind(),
+            Impairment::Message(fault) if fault.fate == MessageFate::Lost => FaultKind::StepIsUnanswered,
+            Impairment::Message(_) => FaultKind::RequestIsLate,
         }
     }
 
@@ -221,6 +226,8 @@ named_enum! {
         FlipBit = "flip-bit",
         /// The file gets the content that it had a short time before the kill.
         OldCopy = "old-copy",
+        /// The host loses all that its programs have created in their working directory.
+        Wipe = "wipe",
     }
 }
 
@@ -229,7 +236,7 @@ named_enum! {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Corrupt"))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Corruption {
-    /// `truncate`, `flip-bit` or `old-copy`; see [corruption](faults.md#corruption).
+    /// `truncate`, `flip-bit`, `old-copy` or `wipe`; see [corruption](faults.md#corruption).
     pub mode: FileDamage,
     /// Path below the working directory, in which `*` matches any text; the file that was changed last is damaged.
     /// Default: `"*"`.
@@ -258,6 +265,8 @@ impl Corruption {
             "corrupt.file must be a path below the working directory of the host, for example \"*.wal\"".to_string()
         } else if self.bytes.is_some() && self.mode != FileDamage::Truncate {
             "corrupt.bytes needs mode = \"truncate\"".to_string()
+        } else if self.file.is_some() && self.mode == FileDamage::Wipe {
+            "the mode wipe takes all data: remove corrupt.file".to_string()
         } else if self.bytes == Some(0) {
             "corrupt.bytes must be at least 1".to_string()
         } else if self.age.is_some() && self.mode != FileDamage::OldCopy {

@@ -50,6 +50,7 @@ pub mod ids;
 pub mod impairment;
 pub mod link;
 pub mod machines;
+pub mod messages;
 pub mod name;
 mod named;
 pub mod op;

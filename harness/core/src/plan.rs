@@ -25,6 +25,7 @@
 //! ```
 mod cadence;
 mod keys;
+mod members;
 mod outside;
 mod placement;
 mod receiver;

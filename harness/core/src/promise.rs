@@ -101,6 +101,10 @@ named_enum! {
         Invariants = "invariants",
         /// No turn comes much earlier than its period.
         Period = "period",
+        /// Two members that reach each other do not both stay leaders.
+        Convergence = "convergence",
+        /// A member leads only with a majority of the members.
+        Quorum = "quorum",
     }
 }
 

@@ -1,4 +1,5 @@
 //! The steps of a lock, and the faults that catch one request.
+use crate::messages::{MessageFate, MessageStep};
 use crate::named::named_enum;
 use crate::writes::{WriteFault, WriteOutcome, WriteProtocol};
 use crate::{FaultKind, Name, Nanos, is_default};
@@ -59,6 +60,17 @@ pub struct StepFault {
 }
 
 impl StepFault {
+    /// Returns the message and its fate, if the step is one between members.
+    pub fn message(&self) -> Option<(MessageStep, MessageFate)> {
+        let fate = match self.disturbance {
+            Disturbance::LateRequest if self.long => MessageFate::Held,
+            Disturbance::LateRequest => MessageFate::Overtaken,
+            Disturbance::NoAnswer => MessageFate::Lost,
+            Disturbance::Crash | Disturbance::LateAnswer => return None,
+        };
+        Some((MessageStep::parse(&self.step)?, fate))
+    }
+
     /// Returns the fault that hits the sender of the caught request.
     pub fn stop(&self) -> Option<FaultKind> {
         self.then

@@ -200,7 +200,7 @@ fn strength(guarantee: Guarantee) -> u8 {
     match guarantee {
         Guarantee::DurableWrites => 3,
         Guarantee::OrderedEffects => 2,
-        Guarantee::ExclusiveWork => 1,
+        Guarantee::ExclusiveWork | Guarantee::Convergence => 1,
         _ => 0,
     }
 }
@@ -215,7 +215,8 @@ fn direct_effects(guarantee: Guarantee) -> &'static [Guarantee] {
     match guarantee {
         DurableEpochs => &[ReignPerEpoch, LeaderPerEpoch, EpochsPerObserver],
         ReignPerEpoch | LeaderPerEpoch => &[TokenPerReign, EpochsInRealTime, StepDown, AppliedAgreement],
-        LeaseDuration | ElectionKey => &[StepDown],
+        LeaseDuration | ElectionKey | Quorum => &[StepDown],
+        Convergence => &[StepDown, Recovery],
         EpochsPerObserver => &[EpochsInRealTime],
         EpochsInRealTime | TokenPerReign => &[TokensInRealTime],
         TokensInRealTime => &[StorageOrder],
@@ -282,7 +283,7 @@ fn shows_late(guarantee: Guarantee) -> bool {
 fn onset(anomaly: &Anomaly) -> Nanos {
     use Guarantee::*;
     match anomaly.guarantee.family() {
-        Exclusion | ExclusiveWork | StepDown | Restart | Progress | Recovery => anomaly.from,
+        Exclusion | ExclusiveWork | StepDown | Restart | Progress | Recovery | Convergence | Quorum => anomaly.from,
         _ => anomaly.from.max(anomaly.to - Nanos::secs(1)),
     }
 }

@@ -23,7 +23,8 @@ impl Fault for Corrupt {
     }
 
     fn randomize(&mut self, streams: &mut Streams) {
-        self.0.mode = FileDamage::ALL[streams.get("corrupt").random_range(0..FileDamage::ALL.len())];
+        let modes = [FileDamage::Truncate, FileDamage::FlipBit, FileDamage::OldCopy];
+        self.0.mode = modes[streams.get("corrupt").random_range(0..modes.len())];
     }
 
     fn ensure_effect(&mut self) {
@@ -46,7 +47,12 @@ impl Fault for Corrupt {
     }
 
     fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
-        let file = self.0.file.as_deref().unwrap_or("a file");
+        let default = if self.0.mode == FileDamage::Wipe {
+            "the data"
+        } else {
+            "a file"
+        };
+        let file = self.0.file.as_deref().unwrap_or(default);
         let what = format!("corrupt {file} of {}: {}", arguments.names(), self.0.mode.name());
         let mut effect = impair(what, &arguments, Impairment::Corrupt(self.0.clone()));
         effect.healing.insert(

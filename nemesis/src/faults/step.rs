@@ -5,6 +5,7 @@ use crate::ledger::OpenEffect;
 use splitbrain_analysis::steps::StepCatch;
 use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_core::impairment::Impairment;
+use splitbrain_core::messages::MessageFault;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::steps::{Disturbance, StepFault};
 use splitbrain_core::{FaultKind, HostRole, Nanos};
@@ -26,6 +27,12 @@ impl Fault for StepFault {
     }
 
     fn possible_targets(&self, _: &[PartitionShape]) -> Vec<FaultScope> {
+        if self.message().is_some() {
+            return vec![FaultScope {
+                default_target: &Target::Standbys,
+                ..FaultScope::of_links(FaultKind::Connection)
+            }];
+        }
         vec![FaultScope {
             roles: &[HostRole::Candidate],
             default_target: &Target::Role(HostRole::Candidate),
@@ -33,7 +40,18 @@ impl Fault for StepFault {
         }]
     }
 
-    fn create_effect(&self, arguments: FaultArguments) -> Option<OpenEffect> {
+    fn create_effect(&self, mut arguments: FaultArguments) -> Option<OpenEffect> {
+        if let Some((step, fate)) = self.message() {
+            let (host, peer) = step.ends(&arguments.targets)?;
+            let number = step.number;
+            let what = format!("message {number} between {host} and {peer} is {}", fate.name());
+            arguments.targets = vec![host];
+            return Some(impair(
+                what,
+                &arguments,
+                Impairment::Message(MessageFault { peer, number, fate }),
+            ));
+        }
         let verb = match self.disturbance {
             Disturbance::Crash => "kill the sender of",
             Disturbance::LateRequest => "hold",

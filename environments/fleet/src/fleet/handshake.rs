@@ -300,6 +300,7 @@ mod tests {
             settings: Default::default(),
             use_fault_disks: false,
             skips_time: false,
+            has_broadcasts: false,
             fault_bypass: None,
         };
         let logs = Logs::create(dir.path(), Default::default()).unwrap();

@@ -106,6 +106,8 @@ impl Fleet {
         ) {
             // The queue covers all interfaces and follows virtual addresses, and the qdiscs of the machine stay.
             (_, None) if self.attachment.is_some() => Ok(LinkEnd::Receiver),
+            // A broadcast leaves its sender once, so only the receivers can treat their links differently.
+            (_, None) if self.config.has_broadcasts => Ok(LinkEnd::Receiver),
             (None, _) => Ok(LinkEnd::Sender),
             (Some(_), None) => Ok(LinkEnd::Receiver),
             (Some(netem), Some(nfqueue)) => Err(format!(

@@ -74,6 +74,7 @@ pub fn config(run: &str, dir: &Path, program: &Path, hosts: usize) -> HostBacken
         settings: Default::default(),
         use_fault_disks: false,
         skips_time: false,
+        has_broadcasts: false,
         fault_bypass: None,
     }
 }

@@ -105,6 +105,10 @@ impl Worker {
         )
         .map_err(|e| format!("failed to block SIGCHLD: {e}"))?;
         executor.process_table.isolation = hello.isolation.clone();
+        if matches!(hello.isolation, crate::isolation::ProcessIsolation::Container { .. }) {
+            // A container without the right to change its network has no faults of links either, and reports that.
+            let _ = crate::network::netlink::add_group_routes();
+        }
         let mut worker = Worker {
             host: hello.host,
             run: hello.run_id.clone(),

@@ -23,7 +23,7 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 const MAX_DEPTH: usize = 16;
 /// Largest random number of bytes that a file loses.
 const MAX_RANDOM_TAIL: u64 = 4096;
-const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Content of a file: `data` and then zeros, `length` bytes in total. `data` does not end with a zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -186,6 +186,12 @@ pub(super) fn kill_and_damage(
     }))
 }
 
+/// Returns `true` if a process of `host` has exited.
+pub(super) fn has_refused(table: &mut ProcessTable, host: Name) -> Result<bool, String> {
+    table.reap(&[])?;
+    Ok(table.direct_children_on(&[host]).count() < table.working_dirs_on(host).count())
+}
+
 impl DamagedFile {
     fn has(&self, content: &Content) -> bool {
         self.file.read().is_ok_and(|found| found == *content)
@@ -203,9 +209,8 @@ impl DamagedFile {
     /// Restores the file if a process has exited and has not changed the file. A server that runs keeps the damage,
     /// because its other files may depend on the damaged content.
     pub fn restore_if_refused(self, table: &mut ProcessTable, host: Name) -> Result<String, String> {
-        table.reap(&[])?;
         let name = self.file.name.display();
-        if table.direct_children_on(&[host]).count() >= table.working_dirs_on(host).count() {
+        if !has_refused(table, host)? {
             return Ok(format!("all processes run, so {name} was not restored"));
         }
         if !self.has(&self.damaged) {

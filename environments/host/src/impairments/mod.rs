@@ -2,6 +2,7 @@
 mod command;
 mod corrupt;
 mod cpu;
+mod wipe;
 
 pub use command::CommandUndo;
 
@@ -13,12 +14,12 @@ use crate::network::stand_in;
 use crate::network::tap::{self, FindingSink, Reporter, Tap};
 use crate::network::tls::Keys;
 use crate::points::{self, Points};
-use crate::processes::{ProcessTable, SpawnSpec};
+use crate::processes::{self, ProcessTable, SpawnSpec};
 use command::Shell;
 use corrupt::DamagedFile;
 use cpu::Throttle;
 use nix::sched::{CloneFlags, setns};
-use splitbrain_core::impairment::{FaultCommands, Impairment};
+use splitbrain_core::impairment::{FaultCommands, FileDamage, Impairment};
 use splitbrain_core::seed::rng_for_label;
 use splitbrain_core::{FaultKind, Link, LinkSet, Name, Proof};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,8 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
+use wipe::Wipe;
 
 /// Settings of one injection.
 pub(crate) struct Injection<'a> {
@@ -54,6 +56,7 @@ pub(crate) struct ImpairedHost {
     keys: Keys,
     /// Working directory and variables of the host's first process.
     shell: Option<Shell>,
+    first_start: Option<SystemTime>,
     active: BTreeMap<u32, Active>,
 }
 
@@ -69,6 +72,7 @@ enum Active {
     Rejection(Rejection),
     Cpu(Throttle),
     Corrupt(Option<DamagedFile>),
+    Wipe(Wipe),
     Command(FaultCommands),
     Point,
 }
@@ -85,6 +89,7 @@ impl ImpairedHost {
             tap: None,
             keys: Keys::default(),
             shell: None,
+            first_start: None,
             active: BTreeMap::new(),
         }
     }
@@ -92,6 +97,7 @@ impl ImpairedHost {
     /// Remembers where the processes of the host run.
     pub fn note_process(&mut self, spawn: &SpawnSpec) {
         self.shell.get_or_insert_with(|| Shell::like(spawn));
+        self.first_start.get_or_insert_with(SystemTime::now);
     }
 
     /// Extends the CPU limits to the processes that have started since the injection.
@@ -274,6 +280,10 @@ impl ImpairedHost {
                     )
                 })
             }
+            Impairment::Message(wanted) => {
+                let peer = *peers.get(&wanted.peer).ok_or("the peer has no address")?;
+                self.with_flows(|flows| flows.catch_message(fault, *wanted, peer, bypass))
+            }
             Impairment::Reject(links) => {
                 let links = links.clone();
                 let rejection = Rejection { links, peers, bypass };
@@ -284,6 +294,15 @@ impl ImpairedHost {
             Impairment::Cpu(limit) => {
                 self.active
                     .insert(fault, Active::Cpu(Throttle::start(table, host, *limit, bypass)?));
+                self.verify(table, fault, timeout)
+            }
+            Impairment::Corrupt(wanted) if wanted.mode == FileDamage::Wipe => {
+                processes::kill(table, &[host], corrupt::KILL_TIMEOUT, false)?;
+                let start = self.first_start.ok_or("no process has started")?;
+                let wipe = Wipe::new(&self.shell()?.dir, start, fault, bypass);
+                let wipe = wipe.map_err(|error| format!("failed to move the data away: {error}"))?;
+                self.active
+                    .insert(fault, wipe.map_or(Active::Corrupt(None), Active::Wipe));
                 self.verify(table, fault, timeout)
             }
             Impairment::Corrupt(wanted) => {
@@ -321,6 +340,7 @@ impl ImpairedHost {
             Active::Cpu(throttle) => throttle.verify(table, self.host, timeout),
             Active::Point => self.points.verify(fault),
             Active::Corrupt(Some(damaged)) => damaged.verify(),
+            Active::Wipe(wipe) => wipe.verify(),
             Active::Corrupt(None) => Ok(Proof::NO_FILE_DAMAGED.to_string()),
             Active::Command(commands) => Ok(format!(
                 "command.verify succeeded{}",
@@ -345,6 +365,12 @@ impl ImpairedHost {
             Some(Active::Point) => Ok(self.points.disarm(fault)),
             Some(Active::Cpu(throttle)) => throttle.end(table, self.host),
             Some(Active::Corrupt(Some(damaged))) => damaged.restore_if_refused(table, self.host),
+            Some(Active::Wipe(wipe)) if corrupt::has_refused(table, self.host)? => {
+                wipe.restore()
+                    .map_err(|error| format!("failed to restore the data: {error}"))?;
+                Ok("a process has exited, so the data was restored".into())
+            }
+            Some(Active::Wipe(_)) => Ok("all processes run, so the data was not restored".into()),
             Some(Active::Command(commands)) => {
                 self.run(table, "heal", &commands.heal)??;
                 match self.run(table, "verify", &commands.verify)? {

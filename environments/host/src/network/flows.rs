@@ -8,6 +8,7 @@
 //! Caveats: all methods must be called in the same network namespace. The age of a connection is known only if it was
 //! opened after [`FlowFaults::open`]. A DNS fault affects all programs in the namespace.
 use crate::network::gate::Gate;
+use crate::network::message_gate::MessageGate;
 use crate::network::nftables::{Direction, ICMP_V6, Rule, TCP, Table, UDP};
 use crate::network::prober::PROBE_UDP_PORT;
 use crate::network::queue::{NetfilterQueue, PacketVerdict, QueueMessage};
@@ -17,6 +18,7 @@ use crate::network::tap::TapHandle;
 use crate::network::tls::Keys;
 use rand::seq::IndexedRandom;
 use splitbrain_core::impairment::{ConnectionFault, ConnectionMode, DnsFailure, FailingRequests, WhichConnection};
+use splitbrain_core::messages::MessageFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::steps::{RequestInterception, RequestSelector};
 use splitbrain_core::{Name, Proof};
@@ -50,6 +52,7 @@ struct Active {
     connections: Option<(ConnectionMode, Vec<TcpSocket>)>,
     queue: Option<NetfilterQueue>,
     gate: Option<Gate>,
+    message_gate: Option<MessageGate>,
     redirection: Option<Redirection>,
     /// Hosts that must refuse a connection.
     refusing: Vec<IpAddr>,
@@ -245,14 +248,7 @@ impl FlowFaults {
             "write"
         };
         let gate = Gate::start(fault, interception, peers.clone(), tap)?;
-        let mut rules = Vec::new();
-        // The rules for answers come first, so that no caught request precedes them.
-        for direction in [Direction::In, Direction::Out] {
-            for rule in peers.iter().map(|ip| Rule::new(direction).peer(*ip)) {
-                let both = [rule.clone().protocol(true, TCP), except_probes(rule)];
-                rules.extend(both.map(|rule| rule.enqueue(gate.queue_number)));
-            }
-        }
+        let rules = enqueue_all(&peers, gate.queue_number);
         let arm = gate.arming();
         let active = Active {
             gate: Some(gate),
@@ -265,6 +261,24 @@ impl FlowFaults {
         Ok(format!(
             "the rules were read back, and a queue waits for the next {what}"
         ))
+    }
+
+    /// Sends the packets of one peer through a gate that catches one message (module `message_gate`).
+    pub fn catch_message(
+        &mut self,
+        fault: u32,
+        wanted: MessageFault,
+        peer: IpAddr,
+        bypass: bool,
+    ) -> io::Result<String> {
+        let gate = MessageGate::start(wanted, peer)?;
+        let rules = enqueue_all(&[peer], gate.queue_number);
+        let active = Active {
+            message_gate: Some(gate),
+            ..Active::default()
+        };
+        self.inject(fault, &rules, active, bypass)?;
+        Ok("the rules were read back, and a queue counts the messages".into())
     }
 
     fn select(&self, wanted: ConnectionFault, candidates: &mut Candidates) -> io::Result<Vec<TcpSocket>> {
@@ -368,6 +382,8 @@ impl FlowFaults {
         }
         if let Some(gate) = &active.gate {
             return gate.verify();
+        } else if let Some(gate) = &active.message_gate {
+            return gate.verify();
         }
         for ip in &active.refusing {
             self.ensure_refused(fault, *ip)?;
@@ -438,7 +454,10 @@ impl FlowFaults {
         // The held packets leave before the removal of the rules, so that new packets do not overtake them.
         let early = active.queue.as_mut().map(release).transpose()?;
         // The rules must go even if the gate has failed.
-        let open = || active.gate.iter().try_for_each(|gate| gate.open(loses_answer));
+        let open = || {
+            active.message_gate.iter().try_for_each(MessageGate::open)?;
+            active.gate.iter().try_for_each(|gate| gate.open(loses_answer))
+        };
         let opened = open();
         self.table.remove(fault)?;
         opened.and_then(|()| open())?;
@@ -471,6 +490,19 @@ fn reset_clients(redirection: &Redirection) -> io::Result<()> {
         .iter()
         .filter(is_affected)
         .try_for_each(TcpSocket::destroy)
+}
+
+/// Returns the rules that send the TCP and UDP packets of `peers` to a queue.
+fn enqueue_all(peers: &[IpAddr], queue: u16) -> Vec<Rule> {
+    let mut rules = Vec::new();
+    // The rules for answers come first, so that no caught request precedes them.
+    for direction in [Direction::In, Direction::Out] {
+        for rule in peers.iter().map(|ip| Rule::new(direction).peer(*ip)) {
+            let both = [rule.clone().protocol(true, TCP), except_probes(rule)];
+            rules.extend(both.map(|rule| rule.enqueue(queue)));
+        }
+    }
+    rules
 }
 
 fn except_probes(rule: Rule) -> Rule {

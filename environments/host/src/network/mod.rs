@@ -26,6 +26,7 @@ pub mod flows;
 mod gate;
 pub mod link_shaper;
 mod marks;
+mod message_gate;
 mod missing;
 mod netem;
 pub mod netlink;

@@ -37,6 +37,30 @@ pub fn append_attributes(mut bytes: Vec<u8>, attributes: &[Attribute]) -> Vec<u8
     bytes
 }
 
+/// Returns the requests that route 255.255.255.255 and all multicast groups to an interface. Programs that discover
+/// each other need these routes on a host without a default route.
+fn group_routes(interface: u32) -> [Vec<u8>; 2] {
+    [([255; 4], 32), ([224, 0, 0, 0], 4)].map(|(address, prefix): ([u8; 4], u8)| {
+        // struct rtmsg
+        let kind = [
+            libc::RT_TABLE_MAIN,
+            libc::RTPROT_BOOT,
+            libc::RT_SCOPE_LINK,
+            libc::RTN_UNICAST,
+        ];
+        let header = [[libc::AF_INET as u8, prefix, 0, 0], kind, [0; 4]].concat();
+        let attributes = [(libc::RTA_DST, &address[..]), (libc::RTA_OIF, &interface.to_ne_bytes())];
+        let flags = libc::NLM_F_ACK | libc::NLM_F_CREATE | libc::NLM_F_REPLACE;
+        encode_request(libc::RTM_NEWROUTE, flags, &header, &attributes)
+    })
+}
+
+/// Adds the routes for broadcasts and multicasts to `eth0`, in the network namespace of the calling thread.
+pub fn add_group_routes() -> io::Result<()> {
+    let requests = group_routes(nix::net::if_::if_nametoindex("eth0")?);
+    Requester::open(netlink_sys::protocols::NETLINK_ROUTE)?.execute(&requests.concat())
+}
+
 /// Returns the type of a message, or `None` if the message is too short.
 pub fn message_type(message: &[u8]) -> Option<u16> {
     Some(u16::from_ne_bytes(*message.get(4..)?.first_chunk()?))

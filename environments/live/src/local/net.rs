@@ -95,9 +95,10 @@ fn build_one(near: &mut Netlink, count: usize, n: usize, name: Name) -> Result<(
     }
     let probe = inside(&netns, || {
         switch::disable_offloads("eth0")?;
+        splitbrain_host::network::netlink::add_group_routes()?;
         UdpSocket::bind((address(n), PROBE_PORT))
     })
-    .map_err(at("open the probe socket"))?;
+    .map_err(at("add the routes and the probe socket"))?;
     probe.set_nonblocking(true).map_err(at("prepare the probe socket"))?;
     switch::disable_offloads(&ifname).map_err(at("disable offloads"))?;
     let end = switch::open_port(&ifname).map_err(at("open the switch port"))?;

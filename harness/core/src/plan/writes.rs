@@ -41,8 +41,8 @@ impl Plan {
     /// Returns what this plan lacks for the fault of a step.
     pub fn obstacle_to_steps(&self) -> Option<&'static str> {
         use Placement::{ComposeProject, Containers, Sandbox};
-        if self.subject() != Subject::ObservedProgram || !self.deploy.has_candidates() {
-            Some("unmodified replicas that send requests to a server")
+        if self.subject() != Subject::ObservedProgram || !(self.deploy.has_candidates() || self.has_members()) {
+            Some("unmodified replicas that send requests to a server, or that elect one leader among themselves")
         } else if !matches!(self.placement(), Sandbox | Containers | ComposeProject) {
             Some("hosts that the run creates in local, docker or compose")
         } else {
@@ -53,7 +53,7 @@ impl Plan {
     /// Returns `true` if the history gets the requests of the replicas, without their values.
     pub fn records_steps(&self) -> bool {
         let is_survey = self.deploy.judged_signal().is_some_and(|signal| signal.survey);
-        !is_survey && self.obstacle_to_steps().is_none()
+        !is_survey && self.deploy.has_candidates() && self.obstacle_to_steps().is_none()
     }
 
     /// Returns `true` if a run sees what the replicas say about their leadership, and nothing that they do.

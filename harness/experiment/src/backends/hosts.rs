@@ -96,7 +96,8 @@ impl RunStartInput<'_> {
     /// A relay changes the packets of its host, so an attached one gets it only with the key `keys`.
     fn holds_streams(&self) -> bool {
         let mut faults = self.plan.script.iter().filter_map(|entry| entry.step_fault());
-        !self.plan.placement().is_attached() && faults.any(|fault| fault.disturbance.is_hold())
+        !self.plan.placement().is_attached()
+            && faults.any(|fault| fault.disturbance.is_hold() && fault.message().is_none())
     }
 
     fn deploy(&self, hosts: Arc<dyn HostBackend>, requirements: &Requirements) -> Result<StartedRun, Error> {
@@ -476,6 +477,7 @@ fn remote_config(launch: &RunStartInput, requirements: &Requirements) -> Result<
         settings,
         use_fault_disks: launch.needs_fuse_disks(),
         skips_time: launch.pacing().is_some(),
+        has_broadcasts: launch.plan.has_members(),
         fault_bypass: launch.bypass,
     })
 }

@@ -4,6 +4,7 @@ pub(crate) mod draft;
 mod inquiry;
 mod outside;
 mod plan;
+mod quorum;
 mod runs;
 mod text;
 mod verdict;
@@ -45,6 +46,8 @@ pub struct Discovery {
     /// The outside names that the program has asked for.
     outside: BTreeSet<String>,
     verdict: Option<Judgement>,
+    /// For members: whether a standby that was cut off did not lead.
+    has_quorum: Option<bool>,
     finding: Finding,
 }
 
@@ -65,6 +68,7 @@ impl Discovery {
             outside: BTreeSet::new(),
             answers: Vec::new(),
             verdict: None,
+            has_quorum: None,
             candidates: has_others.then(|| services.join(",")),
             finding,
         }
@@ -255,10 +259,14 @@ impl Harness {
         }
         for discovery in &mut discoveries {
             discovery.outside.clone_from(&runs.outside);
-            discovery
-                .answers
-                .iter_mut()
-                .for_each(|(_, answer)| answer.outside.clone_from(&runs.outside));
+            let plan = discovery.plan(draft);
+            if discovery.is_complete() && plan.has_members() && plan.deploy.quorum.is_none() {
+                discovery.has_quorum = runs.has_quorum(plan, &discovery.service)?;
+            }
+            for (_, answer) in &mut discovery.answers {
+                answer.outside.clone_from(&discovery.outside);
+                answer.has_quorum = discovery.has_quorum;
+            }
         }
         for discovery in discoveries.iter_mut().filter(|discovery| !discovery.is_complete()) {
             discovery.logs = runs.logs();

@@ -129,6 +129,7 @@ pub(super) fn survey(draft: &Plan) -> Plan {
     deploy.effects = None;
     deploy.workload = None;
     deploy.keys = None;
+    deploy.quorum = None;
     if deploy.shape.take() == Some(WorkShape::Once) {
         deploy.candidate.command = staying_after(&deploy.candidate.command);
     }
@@ -191,6 +192,7 @@ impl Discovery {
             _ = plan.options.entry("recovery".into()).or_insert(format!("{seconds}s"));
         }
         plan.set_deploy(deploy);
+        plan.deploy.quorum = plan.deploy.quorum.or(self.has_quorum.filter(|_| plan.has_members()));
         plan
     }
 

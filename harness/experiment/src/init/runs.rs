@@ -1,6 +1,7 @@
 //! Executes the runs of one discovery.
 use super::inquiry::question::Question;
 use super::inquiry::{Finding, Inquiry, Member, Setting, Step, TickSurvey, Told};
+use super::quorum::MinorityExperiment;
 use super::{outside, plan};
 use crate::error::Error;
 use crate::harness::Harness;
@@ -307,6 +308,25 @@ impl<'a> Runs<'a> {
         let flaw = run.verdicts.iter().find(|verdict| is_flaw(verdict.validity));
         let flaw = run.failure().or(flaw.map(|verdict| verdict.summary.as_str()));
         Ok(flaw.map(|why| format!("a run of the clients without faults says: {why}")))
+    }
+
+    /// Cuts a standby off in a run of `plan`. Returns `false` if it began to lead, and `None` if the run cannot tell.
+    pub fn has_quorum(&mut self, plan: Plan, service: &str) -> Result<Option<bool>, Error> {
+        let step = format!("{service}: does a minority elect? A second run cuts a standby off");
+        self.harness.report(Progress::Discovering(&step));
+        let lasting = plan.deploy.failure_timeout.unwrap_or(SHORT_LEASE) * 4 + Nanos::secs(5);
+        let cut = ScheduledFault::new(FaultKind::Partition, Nanos::secs(1), lasting).with_target(Target::Standby);
+        let speed = plan.speed.unwrap_or(Speed::Auto);
+        let plan = Plan {
+            script: vec![cut],
+            ..without_faults(plan, lasting * 2)
+        };
+        let experiment = self
+            .harness
+            .prepare(&plan_file::complete(plan)?.at_speed(speed), RunOptions::default())?;
+        let experiment_state = RefCell::new(MinorityExperiment::default());
+        self.execute(experiment, &|event| experiment_state.borrow_mut().apply_event(event))?;
+        Ok(experiment_state.into_inner().has_quorum)
     }
 
     fn execute(&mut self, experiment: Experiment, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {

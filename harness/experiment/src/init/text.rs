@@ -1,6 +1,6 @@
 //! Formats a discovery as a commented plan.
 use super::document::Document;
-use super::{Discovery, outside};
+use super::{Discovery, outside, quorum};
 use crate::plans::plan_text::scale_default_times;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::turns::WorkShape;
@@ -106,7 +106,11 @@ impl Discovery {
         if let Some(timeout) = timeout {
             let stated = self.lease().filter(|lease| *lease == timeout);
             let source = stated.map_or("of the program", |_| "that the lock server states");
-            text.comment(&format!("The lease or session time {source}. {}", self.failovers()));
+            let what = match self.is_server {
+                true => "The time in which the members notice a failure".into(),
+                false => format!("The lease or session time {source}"),
+            };
+            text.comment(&format!("{what}. {}", self.failovers()));
             text.set("failure-timeout", &format_exact(timeout).into());
         }
         let revoke = "With this key, the scenario lock-server-forgets lets the server end the lock of the leader.";
@@ -120,6 +124,7 @@ impl Discovery {
         let period = "A turn after less than half of this time is a finding. If that is harmless, remove this.";
         let last = [
             ("shape", shape),
+            ("quorum", self.has_quorum.map(quorum::describe)),
             ("period", Some(period)),
             ("outside", Some(outside::COMMENT)),
             ("witness", self.finding.revoking.map(|_| revoke)),
@@ -165,6 +170,8 @@ impl Discovery {
         table.extend(url.map(|url| ("url".to_string(), url.into())));
         let mut text = Document::default();
         self.add_signal(&mut text, &table);
+        let kind = self.has_quorum.filter(|_| plan.has_members());
+        kind.inspect(|kind| text.comment(quorum::describe(*kind)));
         text.into_text()
     }
 

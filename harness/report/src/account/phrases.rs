@@ -146,9 +146,12 @@ fn impaired(impairment: &Impairment, hosts: &[Name]) -> Option<String> {
         Impairment::Dns(DnsFailure::Fail) => format!("The DNS queries of {list} began to fail."),
         Impairment::Dns(DnsFailure::Timeout) => format!("The DNS queries of {list} began to time out."),
         Impairment::Cpu(limit) => format!("{were} limited to run for {limit}."),
+        Impairment::Corrupt(corruption) if corruption.mode == FileDamage::Wipe => {
+            format!("{were} killed, and lost all data.")
+        }
         Impairment::Corrupt(corruption) => {
             let damage = match corruption.mode {
-                FileDamage::Truncate => "was truncated",
+                FileDamage::Truncate | FileDamage::Wipe => "was truncated",
                 FileDamage::FlipBit => "had one bit flipped",
                 FileDamage::OldCopy => "was replaced by an older copy",
             };

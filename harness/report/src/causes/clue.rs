@@ -65,6 +65,28 @@ pub(crate) enum Fact {
     LedWithoutProcess,
     /// A router of VRRP had a rival during a partition.
     TwoRouters,
+    /// Members without a quorum had a leader on each side of a partition.
+    LedOnBothSides,
+    /// Two members stayed leaders after the fault between them had ended.
+    StayedApart,
+    /// Two members were elected at about the same time, and both stayed.
+    StayedTied,
+    /// A member that had restarted began to lead beside the leader, and both stayed.
+    StartedApart,
+    /// A leader went on while it reached no majority.
+    LedInMinority,
+    /// A member began to lead while it reached no majority.
+    ElectedInMinority,
+    /// A leader that had restarted led again without a majority.
+    ResumedAsMember,
+    /// The leader changed again and again while links were cut, and each member reached a majority.
+    FlappedInCut,
+    /// A standby that returned from a partition deposed the leader.
+    DeposedByReturn,
+    /// An old leader that returned from a partition deposed its successor.
+    DeposedByOldLeader,
+    /// An epoch had a second reign after a restart.
+    EpochRepeated,
     /// Nobody led after a crash, not even a process that started after the lease.
     LockOutlivedHolder,
     /// Nobody succeeded a leader that was paused or cut off.

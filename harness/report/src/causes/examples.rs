@@ -10,6 +10,7 @@ macro_rules! programs {
 
 const PROGRAMS: &[(&str, &str)] = programs![
     "fenced.py",
+    "gossip.py",
     "keepalived.sh",
     "leader.py",
     "majority.py",
@@ -17,6 +18,7 @@ const PROGRAMS: &[(&str, &str)] = programs![
     "nightly.py",
     "periodic.py",
     "primary.sh",
+    "raft.py",
     "session.py",
     "ticks.py",
     "turns.py",

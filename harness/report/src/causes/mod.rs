@@ -18,6 +18,7 @@ mod formats;
 mod grants;
 mod handovers;
 mod matching;
+mod members;
 mod overlaps;
 mod repetitions;
 mod requests;
@@ -170,7 +171,10 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     if let Some(clues) = ticks::clues(course, anomaly) {
         return clues;
     }
+    let has_members = course.run.header.guarantee_time_bound(Convergence).is_some();
+    let of_members = has_members.then(|| members::clue(course, anomaly)).flatten();
     let mut clues = match anomaly.guarantee.family() {
+        _ if of_members.is_some() => of_members.into_iter().collect(),
         ExclusiveWork if course.shape.is_turns() => turns::clue(course, anomaly).into_iter().collect::<Vec<_>>(),
         ExactlyOnce if course.plan.deploy.period.is_some() && !course.shape.has_jobs() => {
             turns::of_early_turn(course, anomaly).into_iter().collect::<Vec<_>>()
@@ -194,6 +198,8 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     for clue in clues.iter_mut().filter(|clue| clue.fact == Fact::KeptWriting) {
         *clue = grants::beyond_lock(course, clue).unwrap_or(clue.clone());
     }
+    // The other causes of lasting work speak of a lock.
+    clues.retain(|clue| !has_members || clue.fact != Fact::KeptWriting);
     if anomaly.severity == Severity::Hazard && anomaly.is_brief_overlap() {
         clues.retain(|clue| matches!(clue.fact, Fact::BrieflyAfterPause | Fact::BrieflyAfterLostLock));
     }

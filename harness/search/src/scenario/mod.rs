@@ -71,6 +71,16 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "deployment-spans-tick",
     "summer-time-ends",
     "summer-time-begins",
+    "leader-cannot-reach-standby",
+    "standby-cannot-reach-leader",
+    "sides-stay-apart",
+    "leader-is-left-alone",
+    "majority-returns-late",
+    "leader-crashes-on-slow-network",
+    "all-restart-leader-first",
+    "all-restart-leader-second",
+    "all-restart-leader-last",
+    "member-returns-empty",
     "watch-lags",
     "write-arrives-late",
     "answer-is-lost",
@@ -161,6 +171,8 @@ enum Shape {
     Periods,
     /// The replicas use built-in API servers of Kubernetes.
     Controllers,
+    /// The replicas elect among themselves.
+    Members,
 }
 
 impl Scenario {

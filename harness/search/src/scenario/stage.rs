@@ -128,6 +128,7 @@ impl Stage {
             (Shape::Schedules, shape.has_schedule()),
             (Shape::Keys, shape.has_leaders() && !shape.is_single()),
             (Shape::Controllers, deploy.first_server("kubernetes").is_some()),
+            (Shape::Members, plan.has_members()),
             (Shape::Clients, deploy.has_clients()),
             (Shape::Writes, !deploy.write_patterns().is_empty()),
         ];
@@ -198,6 +199,7 @@ impl Stage {
                 Shape::Starts,
                 Shape::Periods,
                 Shape::Controllers,
+                Shape::Members,
             ],
             job_line: Some("job".into()),
             started_line: None,
@@ -276,6 +278,11 @@ impl Scenario {
         self.trials.is_some() || self.script.iter().any(|entry| entry.contains_key("step"))
     }
 
+    fn is_about_servers(&self) -> bool {
+        let words = [SERVERS, MAIN_SERVER, SPARE_SERVER, SPARE_SERVERS];
+        self.needs_servers || self.of_lock_server || words.iter().any(|word| self.uses(word))
+    }
+
     fn only_parts_servers(&self) -> bool {
         let is_between_servers =
             |link: &str| split_link(link).is_some_and(|ends| ends.contains(&SERVERS) && ends.contains(&OTHER_SERVERS));
@@ -296,6 +303,7 @@ impl Scenario {
         let acts_in_start = self.only_for == Some(Shape::Starts) || self.is_fault_free() || self.has_steps();
         self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape))
             || (self.has_steps() && !stage.is_observed)
+            || (stage.shapes.contains(&Shape::Members) && stage.roles.is_empty() && self.is_about_servers())
             || (stage.shapes.contains(&Shape::Starts) && !acts_in_start)
     }
 
@@ -323,6 +331,7 @@ impl Scenario {
                 Shape::Starts => "shape = \"once\" in [deploy]",
                 Shape::Periods => "the key period in [deploy]",
                 Shape::Controllers => "the servers kubernetes",
+                Shape::Members => "members that elect among themselves",
                 Shape::Keys => "keys or several holders",
                 Shape::Clients => "the table [deploy.client]",
                 Shape::Writes => "the key writes in the table observe",

@@ -20,6 +20,7 @@
 //! restarted candidate does not wait for the servers, because it must tolerate unavailable servers.
 mod clients;
 mod deployment;
+mod members;
 mod observation;
 mod observers;
 mod operators;
@@ -110,6 +111,7 @@ impl System for CustomSystem {
         time_bounds::check_plan(plan)?;
         turns::check_plan(plan)?;
         shapes::check_plan(plan)?;
+        members::check_plan(plan)?;
         plan.check_outside(|name| deployment::hosts(plan).iter().any(|host| host.name.as_str() == name))?;
         trigger_lines::check(&plan.deploy)?;
         witnesses::check_plan(plan)?;
@@ -305,6 +307,7 @@ pub(crate) fn promises(plan: &Plan, declared: Vec<Promise>) -> Vec<Promise> {
     observation::adapt_promises(plan, &mut promises);
     shapes::adapt_promises(plan, &mut promises);
     clients::adapt_promises(plan, &mut promises);
+    members::adapt_promises(plan, &mut promises);
     for mut promise in declared {
         if time_bounds::is_set_by_option(plan, promise.guarantee) {
             continue;

@@ -173,12 +173,6 @@ impl Clue {
                 _ => None,
             });
             observe.epoch = places.find(has_risen).cloned();
-        } else if let Some((phrase, old)) = &self.line
-            && !self.is_work
-            && self.signal.library.is_none()
-            && let Some(new) = self.first_line(survey, successor, after)
-        {
-            observe.elected = phrase.pattern_with_epoch(old, new).or(observe.elected);
         }
         observe
     }

@@ -159,14 +159,12 @@ fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
     (signal.client.is_some() || signal.observe.is_sampled()).then_some(signal)
 }
 
-/// Adds the epoch that has risen in the first `episode`.
+/// Adds the epoch of a status page, if it has risen in the first `episode`.
 pub(super) fn add_epochs(signals: &mut [Signal], view: View, episode: &Episode) {
     for found in confirmed_clues(&view.survey(Nanos::ZERO..episode.end, Some(episode))) {
         let before = found.signal.observe;
         for signal in signals.iter_mut().map(|signal| &mut signal.observe) {
-            if signal.elected.is_some() && signal.elected == before.elected {
-                signal.elected.clone_from(&found.with_epoch.elected);
-            } else if signal.is_sampled() && *signal == before {
+            if signal.is_sampled() && *signal == before {
                 signal.epoch.clone_from(&found.with_epoch.epoch);
             }
         }

@@ -4,6 +4,7 @@ mod addresses;
 mod asking;
 mod clues;
 mod correlation;
+mod epochs;
 mod evidence;
 mod grants;
 mod guesses;

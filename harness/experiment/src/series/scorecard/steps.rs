@@ -12,7 +12,7 @@ use crate::series::common::scenarios::Setting;
 use splitbrain_analysis::steps::Learned;
 use splitbrain_core::FaultKind;
 use splitbrain_report::scorecard::{Row, RowResult, Scorecard, StepGrid, StepTrial};
-use splitbrain_search::scenario::trials::{STEPS, Trial, trials};
+use splitbrain_search::scenario::trials::{STEPS, Trial, trials, trials_of_members};
 
 /// The rows whose runs show the start, a fault-free time, a crash and a deployment.
 pub(super) const LEARNING_SCENARIOS: [&str; 3] = ["no-fault", "leader-crashes", "leader-is-redeployed"];
@@ -83,7 +83,10 @@ impl Card<'_> {
         };
         let mut entries = Vec::new();
         let mut skipped = Vec::new();
-        let all = trials(&steps.learned);
+        let all = match setting.header.plan.has_members() {
+            true => trials_of_members(setting.stage.candidates.len()),
+            false => trials(&steps.learned),
+        };
         let queued: Vec<_> = self.entries.iter().filter_map(|entry| entry.trial.as_ref()).collect();
         // These trials stand for the rows that crash, freeze and redeploy a worker.
         let budget = steps

@@ -1,5 +1,6 @@
 //! Turns a finished trial into its finding.
 use super::{Setting, Trial};
+use crate::init::inquiry::epochs;
 use crate::init::inquiry::grants::Grant;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::ranking;
@@ -25,6 +26,7 @@ impl Trial {
             let timeline = Timeline::new(signal, view);
             let work = signal.observe.work.clone();
             signal.observe.work = work.filter(|work| timeline.is_work(&timeline.matches(work), &self.episodes));
+            signal.observe.elected = epochs::pattern_with_epoch(signal, view).or(signal.observe.elected.take());
         }
         let refusal = |probe: &Probe| {
             let host = view

@@ -1,6 +1,6 @@
 //! Takes the constant parts from a log line, and turns them into a pattern.
 use super::message::{message, message_field};
-use super::words::{Rank, names_epoch};
+use super::words::Rank;
 use regex::Regex;
 use std::cmp::Reverse;
 use std::sync::LazyLock;
@@ -68,25 +68,20 @@ impl Phrase {
             .join(".*")
     }
 
-    /// Returns a pattern with the group `epoch`, if the line of the new leader has a higher epoch than that of the old.
-    pub fn pattern_with_epoch(&self, old: &str, new: &str) -> Option<String> {
-        let found = LABELLED_NUMBER
-            .captures_iter(old)
-            .find(|found| names_epoch(&found[1]))?;
-        let start = found.get(1)?.start();
-        let number = found.get(2)?.start();
-        let label = regex::escape(&old[start..number]);
-        let text = self.pattern();
-        let group = r"(?P<epoch>\d+)";
-        let patterns = [
-            text.strip_suffix(&found[1])
-                .map(|before| format!("{before}{label}{group}")),
-            Some(format!("{text}.*?{label}{group}")),
-            Some(format!("{label}{group}.*{text}")),
-        ];
-        patterns.into_iter().flatten().find(|pattern| {
-            let epoch = |line| Regex::new(pattern).ok()?.captures(line)?["epoch"].parse::<u64>().ok();
-            epoch(old).is_some_and(|first| first > 0 && epoch(new) > Some(first))
-        })
+    /// Extends the pattern `text` by the group `epoch`, for each labelled number in the message of `line`. Returns the
+    /// patterns that match `line`, each with its label.
+    pub fn with_numbers<'a>(text: &str, line: &'a str) -> Vec<(&'a str, String)> {
+        let of_number = |found: regex::Captures| {
+            let label = &line[found.get(1)?.start()..found.get(2)?.start()];
+            let group = format!(r"{}(?P<epoch>\d+)", regex::escape(label));
+            let patterns = [
+                text.strip_suffix(&found[1]).map(|before| format!("{before}{group}")),
+                Some(format!("{text}.*?{group}")),
+                Some(format!("{group}.*{text}")),
+            ];
+            let is_match = |pattern: &String| Regex::new(pattern).is_ok_and(|regex| regex.is_match(line));
+            Some((label, patterns.into_iter().flatten().find(is_match)?))
+        };
+        LABELLED_NUMBER.captures_iter(line).filter_map(of_number).collect()
     }
 }

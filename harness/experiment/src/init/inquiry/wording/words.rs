@@ -77,6 +77,8 @@ static RENEWAL: LazyLock<Regex> = LazyLock::new(|| words("renew|extend|refresh")
 static STOP: LazyLock<Regex> = LazyLock::new(|| words(r"\b(stop(ped|ping)?|paused|shut(ting)? down|deactivated)\b"));
 static ROLE: LazyLock<Regex> = LazyLock::new(|| words("^(state)?(leader|leading|primary|master|active)$"));
 static EPOCH: LazyLock<Regex> = LazyLock::new(|| words("(term|epoch|generation|ballot)$"));
+/// Numbers that can grow with each election, but that two leaders can share.
+static POSITION: LazyLock<Regex> = LazyLock::new(|| words("(index|offset|zxid|id|seq|time|ts|at|size|count|port)$"));
 /// A new leader shares the term of its last entry with its predecessor.
 static PAST: LazyLock<Regex> = LazyLock::new(|| words(r"(last|log|snapshot|applied|commit\w*)[\W_]?(term|epoch)$"));
 /// The end of the words before the id of a job.
@@ -169,6 +171,11 @@ pub fn is_no_key(word: &str) -> bool {
 /// Returns `true` if a field or a label with this name can be an epoch.
 pub fn names_epoch(name: &str) -> bool {
     EPOCH.is_match(name) && !PAST.is_match(name)
+}
+
+/// Returns `true` if a number with this label is a position in a log or in time.
+pub fn names_position(name: &str) -> bool {
+    POSITION.is_match(name) || PAST.is_match(name)
 }
 
 /// Returns `true` if a line has the form of an error report. A word such as `errors` is not enough.

@@ -1,0 +1,100 @@
+//! Finds the leaders of members that were deposed although they ran, and reached a majority in their whole reigns.
+//!
+//! Two or more of these during one cut of links are one finding: the leadership moves back and forth. With a quorum,
+//! a single one is a finding if it follows the return of another member.
+use crate::checker::{AtEnd, CheckerInfo};
+use crate::facts::{Fact, fact, name_of};
+use crate::fault_sizes::{aftermath, notice_time};
+use crate::findings::count;
+use crate::quorum::has_majority;
+use crate::state::State;
+use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_core::belief::{ReignEndReason, ReignInterval};
+use splitbrain_core::event::Position;
+use splitbrain_core::{Action, Guarantee, Name, Nanos, Verdict};
+
+pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
+    name: Guarantee::Stability.name(),
+    about: "a leader that reaches a majority of the members stays",
+    applies: |header| crate::is_declared(header, Guarantee::Convergence),
+    new: || Box::new(AtEnd(judge)),
+};
+
+/// Returns the host and the end of `reign`, if no fault gave it a reason to end.
+fn needless_end(reign: &ReignInterval, state: &State) -> Option<(Name, Position)> {
+    let (end, _) = reign.end.as_ref().filter(|(_, why)| *why != ReignEndReason::Died)?;
+    let faults = state.fault_log.faults().iter();
+    let faults = faults.filter(|fault| fault.is_active_in(reign.first_evidence.time, end.time));
+    let actions: Vec<_> = faults.map(|fault| &fault.action).collect();
+    let is_plain =
+        |action: &&Action| action.cut_links().is_some() || matches!(action, Action::Kill { .. } | Action::Pause { .. });
+    // Work can pause without an election.
+    let mut later = state
+        .beliefs
+        .reigns()
+        .iter()
+        .filter(|new| new.first_evidence > reign.first_evidence);
+    let is_replaced = later.any(|new| new.host != reign.host || !crate::has_only_work(&state.header));
+    (is_replaced && actions.iter().all(is_plain) && has_majority(state, reign.host, &actions))
+        .then_some((reign.host, *end))
+}
+
+fn tell(ends: &[(Name, Position)], title: String) -> Fact {
+    let sentence = |(host, at): &(Name, Position)| {
+        format!(
+            "{host} reached a majority, but stopped to lead at {:#} (#{}).",
+            at.time, at.index
+        )
+    };
+    let (hosts, evidence): (Vec<_>, Vec<_>) = ends.iter().copied().unzip();
+    let story = ends.iter().take(5).map(sentence).collect();
+    fact(Guarantee::Stability, title, story, &evidence, &hosts)
+}
+
+fn flapping(fault: &LoggedFault, ends: &[(Name, Position)]) -> Option<Fact> {
+    let mut during = ends.to_vec();
+    during.retain(|(_, at)| fault.is_active_in(at.time, at.time));
+    (fault.action.cut_links().is_some() && during.len() > 1).then(|| {
+        let title = format!(
+            "the leader changed {} times during {}, although it reached a majority",
+            during.len(),
+            name_of(fault)
+        );
+        tell(&during, title)
+    })
+}
+
+fn after_return(fault: &LoggedFault, ends: &[(Name, Position)], state: &State) -> Option<Fact> {
+    let is_away = |host: &Name| !has_majority(state, *host, &[&fault.action]);
+    let [member] = state.observed_hosts().filter(is_away).collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    // The members are connected before the healing is confirmed.
+    let (_, healing) = state.faults.periods.of(fault.id?).certain()?;
+    let soon = healing?..fault.to + aftermath(fault) + notice_time(state);
+    let end = ends
+        .iter()
+        .find(|(host, at)| *host != member && soon.contains(&at.time))?;
+    let title = format!(
+        "{member} returned from {}, and deposed the healthy leader {}",
+        name_of(fault),
+        end.0
+    );
+    Some(tell(&[*end], title))
+}
+
+fn judge(state: &State) -> Verdict {
+    let reigns = state.beliefs.reigns().iter();
+    let mut ends: Vec<_> = reigns.filter_map(|reign| needless_end(reign, state)).collect();
+    ends.retain(|(_, at)| !state.is_at_end(at.time, Nanos::ZERO));
+    // Without a quorum, a member that returns may take the lead by design.
+    let has_quorum = crate::is_declared(&state.header, Guarantee::Quorum);
+    let of_fault = |fault| flapping(fault, &ends).or_else(|| after_return(fault, &ends, state).filter(|_| has_quorum));
+    let facts = state.fault_log.faults().iter().filter_map(of_fault);
+    let anomalies: Vec<_> = facts.map(|found| found.judge(state)).collect();
+    let summary = match anomalies.len() as u64 {
+        0 => String::new(),
+        n => format!("{} deposed a healthy leader", count(n, "fault", "faults")),
+    };
+    Verdict::new(CHECKER.name, summary, anomalies)
+}

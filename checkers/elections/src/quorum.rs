@@ -1,0 +1,153 @@
+//! Checks that a member leads only with a majority, in a plan that names a quorum.
+//!
+//! A member *lacks a majority* while faults certainly keep it from at least half of the members. It must not be elected
+//! in this time, and it should not go on leading. A restarted leader must also not take its old role beside a successor
+//! that stays, because no majority can have voted for it.
+use crate::checker::{AtEnd, CheckerInfo};
+use crate::facts::{Fact, fact};
+use crate::fault_sizes::notice_time;
+use crate::findings::count;
+use crate::state::State;
+use crate::table::Kind;
+use splitbrain_core::belief::{ReignEndReason, ReignInterval};
+use splitbrain_core::failover::separates;
+use splitbrain_core::{Action, Guarantee, Name, Nanos, Verdict};
+use std::collections::BTreeSet;
+
+pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
+    name: Guarantee::Quorum.name(),
+    about: "a member leads only with a majority",
+    applies: |header| crate::is_declared(header, Guarantee::Quorum),
+    new: || Box::new(AtEnd(judge)),
+};
+
+/// Shortest time by which the sign of an election can follow its last vote.
+const MIN_LAG: Nanos = Nanos::secs(1);
+
+/// Returns `true` if `host` runs and reaches a majority of the members, itself included, despite `faults`.
+pub(crate) fn has_majority(state: &State, host: Name, faults: &[&Action]) -> bool {
+    let is_reached = |other: &Name| !faults.iter().any(|action| separates(action, host, *other));
+    let reached = state.observed_hosts().filter(is_reached).count();
+    is_reached(&host) && reached * 2 > state.observed_hosts().count()
+}
+
+/// Returns the periods in which `host` runs, and certainly lacks a majority.
+fn minorities(state: &State, host: Name) -> Vec<(Nanos, Nanos)> {
+    let end = state.last_position.map_or(Nanos::ZERO, |at| at.time);
+    // A program can run on after SIGTERM, and a supervisor can start one again.
+    let is_certain = |action: &Action| match action {
+        Action::Kill { .. } => !state.header.plan.placement().is_attached(),
+        other => matches!(other, Action::Pause { .. }) || other.cut_links().is_some(),
+    };
+    let faults = state
+        .fault_log
+        .faults()
+        .iter()
+        .filter(|fault| is_certain(&fault.action));
+    let faults: Vec<_> = faults
+        .filter_map(|fault| {
+            let (from, to) = state.faults.periods.of(fault.id?).certain()?;
+            Some((from, to.unwrap_or(end), &fault.action))
+        })
+        .collect();
+    let changes: BTreeSet<_> = faults.iter().flat_map(|(from, to, _)| [*from, *to]).collect();
+    let is_minority = |(start, _): &(Nanos, Nanos)| {
+        let active = faults.iter().filter(|(from, to, _)| (from..to).contains(&start));
+        let active: Vec<_> = active.map(|(.., action)| *action).collect();
+        !active.iter().any(|action| separates(action, host, host)) && !has_majority(state, host, &active)
+    };
+    let periods = changes.iter().copied().zip(changes.iter().copied().skip(1));
+    periods.filter(is_minority).collect()
+}
+
+fn in_minority(reign: &ReignInterval, (from, to): (Nanos, Nanos), state: &State) -> Option<Fact> {
+    let host = reign.host;
+    let elected = reign.first_evidence;
+    let last = reign.definitely_led_until();
+    let notice = notice_time(state);
+    let lacks = format!("{host} reached no majority from {from:#} to {to:#}.");
+    let lag = MIN_LAG.max(Nanos(state.header.failure_timeout().0 / 2));
+    // Work that pauses and goes on looks like a new reign.
+    let led_before = |own: &ReignInterval| {
+        own.host == host && own.first_evidence < elected && from < own.definitely_led_until().time + notice * 3
+    };
+    let is_new = !crate::has_only_work(&state.header) || !state.beliefs.reigns().iter().any(led_before);
+    if is_new && (from + lag..to).contains(&elected.time) {
+        let title = format!("{host} became the leader without a majority");
+        let story = vec![
+            lacks,
+            format!("It began to lead at {:#} (#{}).", elected.time, elected.index),
+        ];
+        return Some(fact(Guarantee::Quorum, title, story, &[elected], &[host]));
+    }
+    let since = from.max(elected.time);
+    let time = last.time.min(to) - since;
+    (time > notice + MIN_LAG && !state.step_downs.is_in_doubt(Guarantee::StepDown)).then(|| {
+        let title = format!("{host} went on as the leader for {time} without a majority");
+        let story = vec![lacks, format!("It led from #{} to #{}.", elected.index, last.index)];
+        let found = fact(Guarantee::Quorum, title, story, &[elected, last], &[host]);
+        found
+            .of_kind(Kind::MinorityReign)
+            .lasting(since + Nanos(1), since + time)
+    })
+}
+
+/// States that `reign` continues one that a kill has ended, if a successor outlasts its start.
+fn resumption(reign: &ReignInterval, state: &State) -> Option<Fact> {
+    let reigns = state.beliefs.reigns();
+    let host = reign.host;
+    let claim = reign.first_evidence;
+    let notice = notice_time(state);
+    let previous = reigns
+        .iter()
+        .rfind(|own| own.host == host && own.first_evidence < claim)?;
+    let (died, _) = previous.end.as_ref().filter(|(_, why)| *why == ReignEndReason::Died)?;
+    let restart = state.fault_log.next_restart(host, died.time)?;
+    let successor = reigns.iter().find(|other| {
+        (died.time..restart).contains(&other.first_evidence.time)
+            && other.definitely_led_until().time > claim.time + Nanos(notice.0 / 2).max(MIN_LAG)
+    })?;
+    let mut faults = state.fault_log.faults().iter();
+    let is_calm = !faults
+        .any(|fault| fault.is_active_in(restart, claim.time + notice) && !fault.action.killed_hosts().contains(&host));
+    let is_newer = reign.claim.epoch > successor.claim.epoch;
+    (is_calm && !is_newer && claim.time < restart + notice && !state.step_downs.is_in_doubt(Guarantee::StepDown)).then(
+        || {
+            let title = format!("{host} resumed its role after its restart, beside {}", successor.host);
+            let story = vec![
+                format!(
+                    "{} was elected while {host} was down (#{}).",
+                    successor.host, successor.first_evidence.index
+                ),
+                format!(
+                    "{host} led {} after its restart (#{}).",
+                    claim.time - restart,
+                    claim.index
+                ),
+            ];
+            let evidence = [successor.first_evidence, claim];
+            let found = fact(Guarantee::Quorum, title, story, &evidence, &[host, successor.host]);
+            found.lasting(claim.time, claim.time)
+        },
+    )
+}
+
+fn judge(state: &State) -> Verdict {
+    let mut facts = Vec::new();
+    for host in state.observed_hosts() {
+        let minorities = minorities(state, host);
+        for reign in state.beliefs.reigns().iter().filter(|reign| reign.host == host) {
+            let alone = minorities.iter().find_map(|period| in_minority(reign, *period, state));
+            facts.extend(alone.or_else(|| resumption(reign, state)));
+        }
+    }
+    let summary = match facts.len() as u64 {
+        0 => "no member led without a majority".into(),
+        n => format!("{} without a majority", count(n, "reign", "reigns")),
+    };
+    Verdict::new(
+        CHECKER.name,
+        summary,
+        facts.into_iter().map(|found| found.judge(state)).collect(),
+    )
+}

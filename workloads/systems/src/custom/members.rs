@@ -1,0 +1,50 @@
+//! The promises of members that elect among themselves.
+//!
+//! An election with a quorum promises one leader, also in a partition. One without promises only to have one leader
+//! again soon after the healing.
+use super::observation::CHANGEABLE;
+use splitbrain_core::deploy::has_group;
+use splitbrain_core::{Guarantee, Holds, Plan, Promise};
+use splitbrain_frame::promises::promise;
+
+pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
+    match plan.deploy.quorum.is_some() && !plan.has_members() {
+        true => {
+            Err("quorum needs a table observe that shows one leader, without keys, holders or jobs: remove it".into())
+        }
+        false => Ok(()),
+    }
+}
+
+pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
+    use Guarantee::*;
+    if !plan.has_members() {
+        return;
+    }
+    let new = |guarantee, reason: &str| promise(guarantee, Holds::Always, &format!("{reason}; {CHANGEABLE}"));
+    let recovery = promises.iter().find(|known| known.guarantee == Recovery);
+    promises.push(Promise {
+        time_bound: recovery.and_then(|known| known.time_bound),
+        ..new(Convergence, "members that reach each other must agree on one leader")
+    });
+    if plan.deploy.quorum == Some(true) {
+        promises.push(new(Quorum, "the plan sets quorum = true"));
+        // A status page can show the role of one term beside the number of another.
+        let mut patterns = plan
+            .deploy
+            .judged_signal()
+            .into_iter()
+            .flat_map(|signal| &signal.elected);
+        let has_epoch = patterns.any(|pattern| has_group(pattern, "epoch"));
+        promises.extend(has_epoch.then(|| new(ReignPerEpoch, "each election needs a new epoch")));
+    }
+    for known in promises.iter_mut().filter(|_| plan.lacks_quorum()) {
+        let is_chosen = known.guarantee == StepDown && plan.options.contains_key(StepDown.name());
+        if [StepDown, ExclusiveWork, LeaderPerEpoch].contains(&known.guarantee) && !is_chosen {
+            known.holds = Holds::Never;
+            known.source = "without a quorum, each side of a partition has a leader; if the election has one, set \
+                            quorum = true in [deploy]"
+                .into();
+        }
+    }
+}
