@@ -221,7 +221,8 @@ impl Discovery {
             lines.extend(finding.bug.iter().map(|bug| format!("Seen already: {}.", bug.what)));
             lines.extend(
                 others
-                    .first()
+                    .iter()
+                    .find(|other| other.describe() != best.describe())
                     .map(|other| format!("A second source agrees: {}.", other.describe())),
             );
         }

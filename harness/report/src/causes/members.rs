@@ -2,7 +2,7 @@
 use super::clue::{Clue, Fact};
 use super::course::{Course, Fault, Reign, SLACK};
 use splitbrain_core::failover::{separates, stops};
-use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
+use splitbrain_core::{Action, Anomaly, Guarantee, Name, Nanos};
 
 /// Returns `None` if the anomaly shows no fact that is peculiar to members.
 pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
@@ -72,10 +72,15 @@ fn of_overlap(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         clue.lasting(old.until.min(fault.to) - fault.from)
             .about(&fault.description)
     };
-    let fault = split(course, old, new).filter(|fault| fault.action.cut_links().is_some())?;
     if course.plan.lacks_quorum() {
-        return Some(clue(Fact::LedOnBothSides, fault));
+        // A pause or a slow link hides a member as a partition does.
+        let hides = |fault: &&Fault| {
+            let is_silence = !matches!(fault.action, Action::Clock { .. }) && fault.action.killed_hosts().is_empty();
+            is_silence && (fault.from..=fault.to + course.notice()).contains(&new.from)
+        };
+        return Some(clue(Fact::LedOnBothSides, course.faults.iter().rfind(hides)?));
     }
+    let fault = split(course, old, new).filter(|fault| fault.action.cut_links().is_some())?;
     let is_stale = lacks_majority(course, fault, old.host) && !lacks_majority(course, fault, new.host);
     let is_late = old.until.min(fault.to) > new.from + SLACK * 2;
     (course.plan.deploy.quorum == Some(true) && is_stale && is_late).then(|| clue(Fact::LedInMinority, fault))

@@ -5,7 +5,7 @@ use super::proof::Timeline;
 use super::recording::{Episode, View};
 use super::shapes::Statements;
 use super::signal::Signal;
-use super::step_down::step_downs;
+use super::step_down::{StepDown, step_downs};
 use super::wording::known::{self, CURATOR_STEP_DOWN};
 use super::wording::words::{self, Rank};
 use super::{addresses, correlation, ranking, turns};
@@ -171,6 +171,9 @@ pub(super) fn add_epochs(signals: &mut [Signal], view: View, episode: &Episode) 
     }
 }
 
+/// Longest time between two lines that tell one step-down.
+const SAME_MOMENT: Nanos = Nanos::millis(50);
+
 /// Returns `signal` with the lines with which a replica has stepped down in `episode`, if it needs them. An old leader
 /// with a higher priority takes the leadership back, and its successor steps down.
 pub(super) fn with_step_down(signal: &Signal, view: View, episode: &Episode) -> Signal {
@@ -210,12 +213,18 @@ fn with_step_down_of_leader(signal: &Signal, view: View, episode: &Episode) -> S
     } else {
         Rank::Related
     };
-    match lines
-        .first()
-        .filter(|line| line.rank >= least && line.time < timeline.step_down(episode))
-    {
-        Some(line) => signal.with_deposed(without_reason(&line.pattern)),
-        None => signal.clone(),
+    let best = lines.first();
+    let Some(best) = best.filter(|line| line.rank >= least && line.time < timeline.step_down(episode)) else {
+        return signal.clone();
+    };
+    // The best line can name one of several reasons. The new role is logged for each of them.
+    let is_role = |line: &&StepDown| {
+        line.time.0.abs_diff(best.time.0) < SAME_MOMENT.0 && words::names_follower(&line.pattern)
+    };
+    let signal = signal.with_deposed(without_reason(&best.pattern));
+    match lines.iter().find(is_role) {
+        Some(role) => signal.with_deposed(&role.pattern),
+        None => signal,
     }
 }
 

@@ -126,6 +126,11 @@ pub fn rank_step_down(phrase: &str) -> Rank {
     }
 }
 
+/// Returns `true` if `phrase` has the role of a replica that does not lead.
+pub fn names_follower(phrase: &str) -> bool {
+    FOLLOWER.is_match(&separated(phrase))
+}
+
 /// Returns the words with which a line reports a lost connection.
 pub fn disconnection(line: &str) -> Option<&str> {
     Some(DISCONNECTION.find(line)?.as_str())
