@@ -5,7 +5,7 @@
 //! the recovery.
 //!
 //! A missing line of a step-down can make an old leader look like a rival. A reign in which a fault has cut the leader
-//! off or paused it therefore counts only with work, or with a pattern that this run or `init` has seen match.
+//! off or paused it therefore counts only with work, or with a pattern of the user that has matched.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::{Fact, fact, name_of};
 use crate::fault_sizes::{aftermath, notice_time};
@@ -94,12 +94,12 @@ fn longest_calm(state: &State, from: Nanos, to: Nanos) -> (Nanos, Nanos) {
 /// Returns `true` if the leader of `span` may have stepped down with a line that the plan does not match.
 fn may_have_ended(span: &Span, state: &State) -> bool {
     let signal = state.header.plan.deploy.judged_signal();
-    let is_proven = signal.is_some_and(|signal| signal.guessed && signal.deposed.is_some());
+    let is_guessed = signal.is_some_and(|signal| signal.guessed);
     let mut faults = state.fault_log.faults().iter();
     let had_reason = faults.any(|fault| {
         fault.is_active_in(span.from.time, span.to.time) && fault.disables(span.host, &state.header.hosts)
     });
-    let is_unseen = state.step_downs.is_missing && !is_proven && had_reason;
+    let is_unseen = (state.step_downs.is_missing || is_guessed) && had_reason;
     !state.has_work && (is_unseen || state.step_downs.contradiction.is_some())
 }
 

@@ -18,7 +18,7 @@
 //! Caveat: a single stale write can hide behind a reign without writes, or behind one of the additional turns.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::{Fact, fact};
-use crate::figures::figure;
+use crate::figures::{IN_EFFECTS, figure};
 use crate::findings::count;
 use crate::keys::MIN_ROWS;
 use crate::state::{State, StrongEvidence};
@@ -325,6 +325,10 @@ impl Checker for Effects {
             figure("effects", rows as f64, ""),
             figure("writer changes", changes as f64, ""),
         ];
+        if self.runs.iter().any(|run| run.tokens.is_some()) {
+            let times = self.decreasing_tokens(listed).map_or(0, |(_, times)| times);
+            verdict.measurements.push(figure(IN_EFFECTS, times as f64, ""));
+        }
         verdict
     }
 

@@ -3,6 +3,12 @@ use splitbrain_core::Nanos;
 use splitbrain_core::failover::Percentiles;
 use splitbrain_core::verdict::Measurement;
 
+/// Names of the figures that count accepted tokens below an earlier one. A run without tokens has none of them.
+pub const TOKEN_DECREASES: [&str; 3] = [IN_STORAGE, IN_EFFECTS, IN_WRITES];
+pub(crate) const IN_STORAGE: &str = "token decreases in the storage";
+pub(crate) const IN_EFFECTS: &str = "token decreases in the effects";
+pub(crate) const IN_WRITES: &str = "token decreases in the writes";
+
 /// Names of the figures that have no unit, and are no counts.
 pub(crate) const RATES: [[&str; 2]; 2] = [
     [

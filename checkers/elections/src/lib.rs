@@ -104,6 +104,7 @@ mod tests;
 
 pub use checker::{CheckerInfo, Judge};
 pub use coverage::IDLE_CLOCK_JUMPS;
+pub use figures::TOKEN_DECREASES;
 pub use job_gaps::JOB_OUTAGE;
 pub use judgement::rules;
 pub use phase_extender::phase_extender;

@@ -16,7 +16,7 @@
 //! storage lost its state, or if storage events are missing from the history.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::fact;
-use crate::figures::figure;
+use crate::figures::{IN_STORAGE, figure};
 use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::table;
@@ -61,6 +61,8 @@ struct StorageOrder {
     failed: BTreeMap<u64, (Name, Position)>,
     decreases: BTreeSet<(Token, Token)>,
     accepted: u64,
+    /// Number of accepted writes with a lower token than an earlier one, whether or not the storage is fenced.
+    lower: u64,
     rejected: u64,
     findings: Findings,
 }
@@ -117,6 +119,7 @@ impl StorageOrder {
             self.highest = Some(write);
             return;
         };
+        self.lower += u64::from(write.token < high.token);
         if write.token < high.token && fenced && self.decreases.insert((write.token, high.token)) {
             let accepted = |w: &Write| {
                 format!(
@@ -313,6 +316,9 @@ impl Checker for StorageOrder {
             figure("writes accepted", self.accepted as f64, ""),
             figure("stale writes refused", self.rejected as f64, ""),
         ];
+        if self.highest.is_some_and(|high| high.token != Token::NONE) {
+            verdict.measurements.push(figure(IN_STORAGE, self.lower as f64, ""));
+        }
         verdict
     }
 }

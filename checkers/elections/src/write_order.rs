@@ -9,7 +9,7 @@
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses::notice_time;
 use crate::facts::{Fact, fact};
-use crate::figures::figure;
+use crate::figures::{IN_WRITES, figure};
 use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::table::Kind;
@@ -77,7 +77,8 @@ fn describe(title: String, writes: &[&Write]) -> Fact {
 }
 
 /// Returns one anomaly for the first write with each pair of a lower and a higher token, and for each shared token.
-fn wrong_tokens(writes: &[Write]) -> Vec<Fact> {
+/// Adds the number of these pairs to `decreases`.
+fn wrong_tokens(writes: &[Write], decreases: &mut u64) -> Vec<Fact> {
     // For each write, the last one with the highest token up to it.
     let mut highest = Vec::<&Write>::with_capacity(writes.len());
     let mut owners = BTreeMap::new();
@@ -100,6 +101,7 @@ fn wrong_tokens(writes: &[Write]) -> Vec<Fact> {
             before.and_then(|earlier| Some((earlier, earlier.token.filter(|high| *high > token)?)))
         {
             if seen.insert((token, high)) {
+                *decreases += 1;
                 let action = write.action();
                 let other = before.host;
                 let title = format!("{host} {action} after the token {high} of {other}, and it was accepted");
@@ -186,11 +188,12 @@ impl Checker for WriteOrder {
 
     fn finish(&mut self, state: &State) -> Verdict {
         let mut findings = Findings::default();
+        let mut decreases = 0;
         for ((key, ..), writes) in &mut self.accepted {
             writes.sort_by_key(|write| write.ended);
             let led = key.as_deref().filter(|_| state.shape.is_keyed()).unwrap_or_default();
             let elections = self.elections.get(led).map(Vec::as_slice).unwrap_or_default();
-            for mut found in wrong_tokens(writes)
+            for mut found in wrong_tokens(writes, &mut decreases)
                 .into_iter()
                 .chain(late_writes(writes, elections, state))
             {
@@ -211,6 +214,9 @@ impl Checker for WriteOrder {
             figure("accepted requests", accepted as f64, ""),
             figure("refused requests", refused as f64, ""),
         ];
+        if self.accepted.values().flatten().any(|write| write.token.is_some()) {
+            verdict.measurements.push(figure(IN_WRITES, decreases as f64, ""));
+        }
         verdict
     }
 }

@@ -45,9 +45,14 @@ pub fn serve_web_ui(args: &ServeArgs) -> Result<ExitCode, Failure> {
         let _ = print(&format!("serving {} at {url}\n", plural(runs as u64, "run", "runs")));
         args.open.then(|| open_in_browser(url.as_ref()));
     };
-    let live_report = |run: &Path| {
+    let live_report = |run: &Path, is_running| {
         let history = run_store::read_history_with_limit(run, LIVE_MEMORY).map_err(|e| e.to_string())?;
-        Ok(Harness::of_the_binary(".").judge(history, run).html_report())
+        let run = Harness::of_the_binary(".").judge(history, run);
+        Ok(if is_running {
+            run.live_html_report()
+        } else {
+            run.html_report()
+        })
     };
     let served = crate::serve::serve(&args.store, listener, live_report, announce);
     served.map_err(|e| Failure::harness_error(format!("failed to serve {}: {e}", args.store.display())))?;

@@ -9,7 +9,7 @@ inputs:
     description: Address of the repository of Splitbrain.
     required: true
   version:
-    description: Version of a release archive in that repository. If it is empty, the action builds `revision`.
+    description: Version of a release archive in that repository. If it is empty, the action builds `revision` once.
     default: ""
   revision:
     description: Tag or commit to build. Set it, so that the results change only with your system.
@@ -36,6 +36,23 @@ runs:
     - name: Allow user namespaces
       shell: bash
       run: sudo sysctl --ignore --write kernel.apparmor_restrict_unprivileged_userns=0
+    # A branch or a tag can move, so the key of the cache is its commit.
+    - name: Find the commit
+      id: commit
+      if: ${{ inputs.version == '' }}
+      shell: bash
+      env:
+        REPOSITORY: ${{ inputs.repository }}
+        REVISION: ${{ inputs.revision }}
+      run: |
+        commit=$(git ls-remote "$REPOSITORY" "$REVISION" | head -c 40)
+        echo "id=${commit:-$REVISION}" >>"$GITHUB_OUTPUT"
+    - uses: actions/cache/restore@v6
+      id: program
+      if: ${{ inputs.version == '' }}
+      with:
+        path: ${{ runner.temp }}/built/bin
+        key: splitbrain-${{ runner.arch }}-${{ steps.commit.outputs.id }}
     - name: Install Splitbrain
       shell: bash
       working-directory: ${{ runner.temp }}
@@ -51,11 +68,17 @@ runs:
           sha256sum --check "$folder.tar.gz.sha256"
           tar --extract --file "$folder.tar.gz"
         else
-          cargo install --locked --git "$REPOSITORY" --rev "$REVISION" --root built splitbrain
           folder=built/bin
+          [ -x $folder/splitbrain ] ||
+            cargo install --locked --git "$REPOSITORY" --rev "$REVISION" --root built splitbrain
         fi
         echo "$PWD/$folder" >>"$GITHUB_PATH"
         "$folder/splitbrain" export ci --force
+    - uses: actions/cache/save@v6
+      if: ${{ inputs.version == '' && steps.program.outputs.cache-hit != 'true' }}
+      with:
+        path: ${{ runner.temp }}/built/bin
+        key: ${{ steps.program.outputs.cache-primary-key }}
     - uses: actions/cache/restore@v6
       with:
         path: |

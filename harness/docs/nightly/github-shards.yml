@@ -17,7 +17,18 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     steps:
-      - run: cargo install --locked --git "$SPLITBRAIN_REPOSITORY" --rev "$SPLITBRAIN_REVISION" --root . splitbrain
+      - name: Find the commit
+        id: commit
+        run: |
+          commit=$(git ls-remote "$SPLITBRAIN_REPOSITORY" "$SPLITBRAIN_REVISION" | head -c 40)
+          echo "id=${commit:-$SPLITBRAIN_REVISION}" >>"$GITHUB_OUTPUT"
+      - uses: actions/cache@v6
+        id: program
+        with:
+          path: bin
+          key: splitbrain-${{ runner.arch }}-${{ steps.commit.outputs.id }}
+      - if: ${{ steps.program.outputs.cache-hit != 'true' }}
+        run: cargo install --locked --git "$SPLITBRAIN_REPOSITORY" --rev "$SPLITBRAIN_REVISION" --root . splitbrain
       - uses: actions/upload-artifact@v7
         with:
           name: program

@@ -32,14 +32,26 @@ splitbrain:
     # Baseline in your repository. If it is empty, the first night is the baseline.
     BASELINE: ""
   cache:
-    key: splitbrain-nights
-    when: always
-    paths:
-      - store/nights
-      - store/searches
+    - key: splitbrain-nights
+      when: always
+      paths:
+        - store/nights
+        - store/searches
+    - key: splitbrain-program
+      when: always
+      paths:
+        - .splitbrain/built
   script:
     # Install here what your plan starts.
-    - cargo install --locked --git "$SPLITBRAIN_REPOSITORY" --rev "$SPLITBRAIN_REVISION" splitbrain
+    - commit=$(git ls-remote "$SPLITBRAIN_REPOSITORY" "$SPLITBRAIN_REVISION" | head -c 40)
+    - built=$PWD/.splitbrain/built/${commit:-$SPLITBRAIN_REVISION}
+    # Only a new commit is compiled.
+    - |
+      if [ ! -x "$built/bin/splitbrain" ]; then
+        rm -rf .splitbrain/built
+        cargo install --locked --git "$SPLITBRAIN_REPOSITORY" --rev "$SPLITBRAIN_REVISION" --root "$built" splitbrain
+      fi
+    - export PATH=$built/bin:$PATH
     - splitbrain export ci --force --to .splitbrain
     - .splitbrain/ci/nightly "$PLAN" --time 30m --rounds 3
   artifacts:

@@ -246,6 +246,7 @@ pub fn read_written(path: &Path, failure_timeout: Option<Nanos>) -> Result<Writt
             plan.compose.file = folder.join(expand_home(&plan.compose.file)).display().to_string();
         }
     }
+    follow_store(plan, path);
     if compose_plan::is_compose_file(path) {
         plan.environment = Environment::Compose;
         plan.compose.file = file.to_string();
@@ -253,6 +254,26 @@ pub fn read_written(path: &Path, failure_timeout: Option<Nanos>) -> Result<Writt
     }
     written.scale_times();
     Ok(written)
+}
+
+/// Lets a stored plan from another machine find its project beside the store, in place of the recorded folder.
+fn follow_store(plan: &mut Plan, file: &Path) {
+    let Ok(file) = file.canonicalize() else { return };
+    let [run, runs, project] = [1, 2, 4].map(|levels| file.ancestors().nth(levels));
+    let is_stored = run.is_some_and(|run| splitbrain_runner::run_store::find_history_file(run).is_ok())
+        && runs.is_some_and(|runs| runs.ends_with(&plan.name));
+    let Some(project) = project.filter(|_| is_stored) else {
+        return;
+    };
+    let folders = plan.deploy.programs_mut().filter_map(|program| program.folder.as_mut());
+    for folder in folders.filter(|folder| !Path::new(folder).exists()) {
+        *folder = project.display().to_string();
+    }
+    let recorded = Path::new(&plan.compose.file);
+    let moved = recorded.file_name().map(|name| project.join(name));
+    if let Some(moved) = moved.filter(|moved| moved.is_file() && !recorded.exists()) {
+        plan.compose.file = moved.display().to_string();
+    }
 }
 
 /// Makes the program paths in `plan` absolute, because each process has its own working directory. This applies to

@@ -25,7 +25,7 @@ function hatch(ground, line) {
 }
 
 // `view` is the visible time window, in microseconds. `box` is the layout, in pixels.
-const opening = run.opening ?? [0, run.end], view = { from: opening[0], to: opening[1] };
+const opening = run.opening ?? [0, run.end], view = { from: opening[0], to: opening[1], section: "" };
 const box = { width: 0, left: 0, rows: 1, top: 0, height: 0 };
 const FAULT_ROW = 18, MARKS = 18, AXIS = 34, MAX_ROWS = 6, LANE = 52, LOW_LANE = 24;
 
@@ -110,7 +110,7 @@ function fitted(c, text, x0, x1, y) {
 
 function label(c, text, y, bold) {
   c.fillStyle = bold ? colors.ink : colors.quiet;
-  c.font = bold ? "600 12.5px system-ui, sans-serif" : "10.5px system-ui, sans-serif";
+  c.font = bold ? "600 12.5px system-ui, sans-serif" : "11px system-ui, sans-serif";
   c.fillText(text, 0, y, box.left - 6);
   c.font = "11.5px system-ui, sans-serif";
 }

@@ -1,6 +1,6 @@
 // The explorer: a table of operations, events and log lines in the time window. Only the visible rows have elements.
 // A row is a number: the index of an operation, or the complement (~) of an index in `texts`.
-const ROW = 24, MAX_SCROLL = 8e6;
+const MAX_SCROLL = 8e6;
 const FILTERS = ["host", "kind", "outcome", "q"];
 const OP_OUTCOMES = ["ok", "fail", "info", "pending"], EVENT_TYPES = ["ok", "fail", "info", "invoke"], LOG_LEVELS = ["info", "warning", "error"];
 const explorer = { all: null, rows: null, first: 0, last: 0, selected: null, textOfOp: null, log: run.names.indexOf("log") };
@@ -36,7 +36,7 @@ function startExplorer() {
   for (const [id, values] of Object.entries(options)) $(id).append(...values.map((value) => new Option(value)));
   for (const id of FILTERS) $(id).addEventListener("input", () => { filter(); showRows(true); saveAddress(); });
   $("rows").addEventListener("scroll", () => showRows(false));
-  $("rows").addEventListener("click", (e) => { const el = e.target.closest("[data-row]"); if (el) select(Number(el.dataset.row)); });
+  $("rows").addEventListener("click", (e) => { const el = e.target.closest("[data-row]"); if (el) choose(Number(el.dataset.row)); });
   $("rows").addEventListener("keydown", moveSelection);
   $("explorer").addEventListener("toggle", () => showRows(false));
   $("explorer").hidden = false;
@@ -78,9 +78,11 @@ function rowAt(t) {
 }
 
 const element = (tag, text, className) => Object.assign(document.createElement(tag), { textContent: text, className });
-const pageRows = () => Math.max(1, Math.floor($("rows").clientHeight / ROW));
-// Browsers limit the height of an element, so one pixel of the scroll bar can stand for more than 1/ROW rows.
-const pixelsPerRow = () => Math.min(ROW, MAX_SCROLL / Math.max(1, explorer.last - explorer.first));
+// The style sheet has the same heights.
+const rowHeight = () => matchMedia("(max-width: 640px)").matches ? 40 : 24;
+const pageRows = () => Math.max(1, Math.floor($("rows").clientHeight / rowHeight()));
+// Browsers limit the height of an element, so one pixel of the scroll bar can stand for several rows.
+const pixelsPerRow = () => Math.min(rowHeight(), MAX_SCROLL / Math.max(1, explorer.last - explorer.first));
 
 function showRows(fromStart) {
   if (!explorer.rows) return;
@@ -98,14 +100,21 @@ function showRows(fromStart) {
   }));
 }
 
-// Selects a row, shows its details, and moves the timeline and the table to it.
+// Selects a row, and moves the timeline to it.
+function choose(row) {
+  const t = timeOf(row), half = (view.to - view.from) / 2;
+  if (!seen(t, t)) look(t - half, t + half);
+  select(row);
+  view.section = "explorer";
+}
+
+// Selects a row, shows its details, and moves the table to it.
 function select(row) {
   explorer.selected = row;
   $("pinned").hidden = row === null;
   if (row !== null) {
     $("explorer").open = true;
-    const t = timeOf(row), half = (view.to - view.from) / 2, lane = run.lanes[laneOf(row)];
-    if (!seen(t, t)) look(t - half, t + half);
+    const t = timeOf(row), lane = run.lanes[laneOf(row)];
     showRows(false);
     const at = explorer.rows.indexOf(row, rowAt(t)) - explorer.first, top = Math.round($("rows").scrollTop / pixelsPerRow());
     if (at >= 0 && (at < top || at >= top + pageRows())) $("rows").scrollTop = (at - (pageRows() >> 1)) * pixelsPerRow();
@@ -124,7 +133,7 @@ function moveSelection(e) {
   if (!(e.key in steps) || e.ctrlKey || e.metaKey || e.altKey || explorer.first === explorer.last) return;
   e.preventDefault();
   const at = explorer.selected === null ? -1 : explorer.rows.indexOf(explorer.selected, rowAt(timeOf(explorer.selected)));
-  select(explorer.rows[Math.max(explorer.first, Math.min(explorer.last - 1, (at < 0 ? explorer.first - 1 : at) + steps[e.key]))]);
+  choose(explorer.rows[Math.max(explorer.first, Math.min(explorer.last - 1, (at < 0 ? explorer.first - 1 : at) + steps[e.key]))]);
 }
 
 // Selects the filtered row that is closest to a point of the timeline.
@@ -136,38 +145,4 @@ function selectAt(x, y) {
   const at = rowAt(t), after = explorer.rows.subarray(at, explorer.last).find(fits), before = explorer.rows.subarray(explorer.first, at).findLast(fits);
   const [closest] = [before, after].filter((row) => row !== undefined).sort((a, b) => Math.abs(timeOf(a) - t) - Math.abs(timeOf(b) - t));
   if (closest !== undefined) select(closest);
-}
-
-// The address has the form #t=10.6-11.5&host=n1&kind=write&outcome=fail&q=text&e=3470. `l` selects a log line,
-// and `at` selects the row at a time in microseconds. Without `t`, the timeline shows its opening window.
-let saving = 0, saved = "";
-function saveAddress() {
-  clearTimeout(saving);
-  // Browsers limit how often a page may change its address.
-  saving = setTimeout(() => {
-    const parts = new URLSearchParams(), row = explorer.selected;
-    if (view.from !== opening[0] || view.to !== opening[1]) parts.set("t", [view.from, view.to].map((t) => Number((t / 1e6).toFixed(6))).join("-"));
-    for (const id of FILTERS) if ($(id).value) parts.set(id, $(id).value);
-    if (row !== null) parts.set(isLog(row) ? "l" : "e", isLog(row) ? ~row : eventOf(row));
-    if (`${parts}` !== saved) history.replaceState(null, "", `#${parts}`);
-    saved = `${parts}`;
-  }, 100);
-}
-
-function loadAddress(hash = location.hash) {
-  if (!hash.includes("=")) return reveal(hash.slice(1));
-  const parts = new URLSearchParams(hash.slice(1)), [from, to] = (parts.get("t") || "").split("-").map(Number);
-  if (to > from) look(from * 1e6, to * 1e6); else look(...opening);
-  for (const id of FILTERS) { $(id).value = parts.get(id) || ""; if ($(id).selectedIndex < 0) $(id).value = ""; }
-  filter(); showRows(true);
-  const event = parts.has("e") ? Number(parts.get("e")) : NaN, line = parts.has("l") ? ~Number(parts.get("l")) : NaN;
-  const isSelected = (row) => row === line || (!isLog(row) && eventOf(row) === event) || (row >= 0 && texts.index[textIndex(row)] - 1 === event);
-  select((parts.has("at") ? explorer.rows[rowAt(parts.get("at") - run.unit)] : explorer.all.find(isSelected)) ?? null);
-  reveal(FILTERS.some((id) => $(id).value) || explorer.selected !== null ? "explorer" : "timeline");
-}
-
-// Unfolds an element and the sections around it, and scrolls to it.
-function reveal(id) {
-  for (let el = $(id); el; el = el.parentElement) if (el.tagName === "DETAILS") el.open = true;
-  $(id)?.scrollIntoView({ behavior: "instant" });
 }

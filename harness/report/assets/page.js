@@ -2,23 +2,30 @@
 let frame = 0;
 function redraw() { if (!frame) frame = requestAnimationFrame(() => { frame = 0; draw(); showRows(false); if (explorer.rows) saveAddress(); }); }
 
+// Returns the nearest window inside the run, in whole microseconds.
+function fitted(from, to) {
+  const span = Math.min(Math.max(Math.round(to - from), 200), run.end);
+  const start = Math.min(Math.max(0, Math.round(from + (to - from - span) / 2)), run.end - span);
+  return [start, start + span];
+}
+
 function look(from, to) {
-  const span = Math.min(Math.max(to - from, 200), run.end);
-  from = Math.min(Math.max(0, from + (to - from - span) / 2), run.end - span);
-  view.from = from; view.to = from + span;
+  [view.from, view.to] = fitted(from, to);
   $("tip").hidden = true;
   redraw();
 }
 const zoom = (factor, at = (view.from + view.to) / 2) => look(at - (at - view.from) * factor, at + (view.to - at) * factor);
 const pan = (share) => { const d = (view.to - view.from) * share; look(view.from + d, view.to + d); };
 
-// Moves the time window to the next or previous anomaly.
+// Moves the time window to the next or previous anomaly. Anomalies with the same window count as one.
 function jump(direction) {
-  const sorted = [...run.anomalies].sort((a, b) => a.from - b.from);
-  const middle = (a) => (a.from + a.to) / 2, now = (view.from + view.to) / 2, whole = view.to - view.from > run.end * 0.999;
-  const ahead = whole ? sorted : sorted.filter((a) => direction * (middle(a) - now) > 1);
-  const target = direction > 0 ? ahead[0] : ahead[ahead.length - 1];
-  if (target) { const margin = Math.max((target.to - target.from) * 0.4, 4e5); look(target.from - margin, target.to + margin); }
+  const isSame = (a, b) => Math.abs(a[0] - b[0]) + Math.abs(a[1] - b[1]) < 2;
+  const all = run.anomalies.map((anomaly) => fitted(...anomaly.window)).sort((a, b) => a[0] - b[0] || a[1] - b[1]);
+  const windows = all.filter((each, i) => i === 0 || !isSame(each, all[i - 1]));
+  const at = windows.findIndex((each) => isSame(each, [view.from, view.to]));
+  const nearest = direction > 0 ? windows.find((each) => each[1] > view.from) : windows.findLast((each) => each[0] < view.to);
+  const target = at < 0 ? nearest : windows[at + direction];
+  if (target) look(...target);
 }
 
 const actions = { left: () => pan(-0.3), right: () => pan(0.3), in: () => zoom(0.5), out: () => zoom(2), all: () => look(0, run.end), next: () => jump(1), previous: () => jump(-1) };
@@ -42,10 +49,6 @@ function listen() {
   touch(stage);
   brush($("overview"));
   document.addEventListener("click", (e) => {
-    const link = e.target.closest && e.target.closest("a[data-from]");
-    if (link) { look(Number(link.dataset.from), Number(link.dataset.to)); requestAnimationFrame(() => stage.focus({ preventScroll: true })); }
-    // A link to the current address causes no `hashchange`.
-    if (explorer.rows && e.target.closest?.("a")?.hash === location.hash) loadAddress();
     const copy = e.target.closest && e.target.closest("[data-copy]");
     if (copy) copyText(copy);
   });
@@ -113,6 +116,14 @@ async function copyText(button) {
   setTimeout(() => { button.textContent = "Copy"; }, 1500);
 }
 
+// Loads the newer report of an active run, with the same view. It waits while the reader types or selects text.
+const RELOAD_MILLIS = 5000;
+function reloadIfIdle() {
+  if (document.activeElement === $("q") || !getSelection().isCollapsed) return;
+  history.replaceState(null, "", address() || "#");
+  location.reload();
+}
+
 // Stores measurements for the browser tests, for example how long it took to draw the timeline.
 function report(began) {
   const data = document.body.dataset;
@@ -137,8 +148,7 @@ load().then(async (loaded) => {
   table = loaded;
   draw();
   texts = await loadTexts();
-  startExplorer(); showRows(true); loadAddress();
-  // `saveAddress` may have replaced the address before the event arrives.
-  addEventListener("hashchange", (e) => loadAddress(new URL(e.newURL).hash));
+  startExplorer(); showRows(true); followAddress();
   report(began);
+  if ("live" in document.body.dataset) setInterval(reloadIfIdle, RELOAD_MILLIS);
 });

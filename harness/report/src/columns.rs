@@ -88,8 +88,7 @@ fn completion_code(ended: Completion) -> u64 {
 /// - host that wrote: 2 bytes, as an index into [`Timeline::host_timelines`]
 fn stores(timeline: &Timeline, unit: u64) -> (usize, String) {
     let rows = timeline.detail.downsample_to(MAX_WRITES, &timeline.storage_writes);
-    let rank =
-        |r: &crate::timeline::StorageWrite| timeline.leadership_rank_of_write(r).map_or(0, |rank| rank as u64 + 1);
+    let rank = |r: &crate::timeline::StorageWrite| timeline.color_of_write(r).map_or(0, |rank| rank as u64 + 1);
     let mut planes = Planes::new(rows.len());
     planes.deltas(rows.iter().map(|r| r.time.0 / unit));
     planes.column(4, rows.iter().map(|r| r.seq.unwrap_or(0)));

@@ -57,7 +57,7 @@ pub use facts::Facts;
 pub use junit::render_junit_xml;
 pub use logs::{Logs, Vote};
 pub use markdown::{format_matrix_as_markdown, format_run_as_markdown};
-pub use page::render_html_report;
+pub use page::{SCORECARD_FILE, render_html_report, with_scorecard_link};
 pub use terminal::{TerminalOptions, format_run_briefly};
 pub use verdict_text::{
     anomaly_count, run_summary, severity_name, speed_note, unchecked_work, validity_css_class, validity_name,
@@ -98,6 +98,8 @@ pub struct Attachments {
     pub logs: Logs,
     /// Shell commands that help to examine an anomaly, as `(purpose, command)` pairs.
     pub next_steps: Vec<(&'static str, String)>,
+    /// Whether the run is still active. Its page then reloads itself.
+    pub is_live: bool,
 }
 
 impl Attachments {
@@ -107,6 +109,7 @@ impl Attachments {
         Attachments {
             logs,
             next_steps: Vec::new(),
+            is_live: false,
         }
     }
 }

@@ -65,9 +65,23 @@ const SCRIPT: &str = concat!(
     include_str!("../assets/plots.js"),
     include_str!("../assets/tooltip.js"),
     include_str!("../assets/explorer.js"),
+    include_str!("../assets/address.js"),
     include_str!("../assets/page.js"),
     "})();\n"
 );
+
+/// Name of the page of a scorecard, in its own folder and in those of its runs.
+pub const SCORECARD_FILE: &str = "scorecard.html";
+/// The ids and the names of the sections in the navigation.
+const SECTIONS: [(&str, &str); 7] = [
+    ("timeline", "Timeline"),
+    ("explorer", "Explorer"),
+    ("anomalies", "Findings"),
+    ("promises", "Promises"),
+    ("availability", "Availability"),
+    ("faults", "Faults"),
+    ("plan", "Plan"),
+];
 
 const MAX_BYTES: usize = 19_000_000;
 /// Maximum size of the page without its compressed tables.
@@ -138,7 +152,7 @@ fn full_page(
     };
     let anomalies = findings.anomalies();
     let opening = findings.lead().map(|(_, account)| account.window);
-    let data = interactive::embedded_data_html(timeline, &anomalies, tables, &attachments.logs, opening);
+    let data = interactive::embedded_data_html(run.events, timeline, &anomalies, tables, &attachments.logs, opening);
     let costs = ClientTable::new(run, MAX_COSTS);
     let lead = html! {
         @let found = causes::of_run(run);
@@ -156,7 +170,7 @@ fn full_page(
         (interactive::timeline_section(timeline, &anomalies))
         (explorer::event_table_section(&tables.texts, &attachments.logs))
         (findings.section())
-        (promises::promises_section(run))
+        @if !attachments.is_live { (promises::promises_section(run)) }
         @if costs.is_none() {
             (charts::charts_section(run, timeline, worst_validity(run.verdicts) == Validity::Invalid))
         }
@@ -168,10 +182,11 @@ fn full_page(
         (DOCTYPE)
         html lang="en" {
             (head(run))
-            body {
+            body data-live[attachments.is_live] {
                 (hatch_patterns())
                 header.top {
-                    (verdict(run, timeline, keys, lead))
+                    @if attachments.is_live { (progress(run, timeline, keys, lead)) }
+                    @else { (verdict(run, timeline, keys, lead)) }
                     @if omits_rows || timeline.detail.has_omitted_items() {
                         p.warning {
                             b { "! Drawings and tables show only a sample of this long history." }
@@ -184,7 +199,7 @@ fn full_page(
                             " The verdicts use all hosts."
                         }
                     }
-                    (navigation(findings.told.len()))
+                    (navigation(&sections))
                 }
                 main.long[timeline.detail.has_omitted_items() || tables.columns.op_count > LONG_HISTORY] { (sections) }
                 footer.quiet {
@@ -246,11 +261,24 @@ fn verdict(run: &Run, timeline: &Timeline, keys: &Keys, first_anomaly: Markup) -
             @if merged != Validity::Invalid { (charts::failover_table(run, timeline)) }
             (facts(run, timeline, keys))
             div.copy {
-                span.quiet #replay-label { "Replay" }
+                span.quiet #replay-label { "Replay in this folder" }
                 pre.scroll #replay tabindex="0" aria-labelledby="replay-label"
                     { (show_hidden_chars(run.replay_command)) }
                 button type="button" data-copy="replay" hidden { "Copy" }
             }
+        }
+    }
+}
+
+/// Creates the first screen of an active run, which has no verdict yet.
+fn progress(run: &Run, timeline: &Timeline, keys: &Keys, first_anomaly: Markup) -> Markup {
+    html! {
+        div.verdict.unknown {
+            p.kicker { "splitbrain · " (show_hidden_chars(run.title)) }
+            h1 { span.symbol aria-hidden="true" { "…" } span.word { "Running" } }
+            p.sentence { "This run is still running. The page shows its first " (format_duration(timeline.end)) "." }
+            (first_anomaly)
+            (facts(run, timeline, keys))
         }
     }
 }
@@ -270,7 +298,7 @@ fn incomplete(run: &Run, timeline: &Timeline) -> Markup {
         } @else if !timeline.complete || run.partial_line_bytes > 0 {
             p.warning role="alert" {
                 b { "! This history is incomplete." }
-                " The run was killed or is still running. The missing part could change the verdict." (torn)
+                " The run had not ended when this report was written. The missing part could change the verdict." (torn)
             }
         }
     }
@@ -329,17 +357,25 @@ fn facts(run: &Run, timeline: &Timeline, keys: &Keys) -> Markup {
             (fact("system", show_hidden_chars(&run.header.plan.title()).into_owned(), variant(run)))
             (fact("environment", plan.environment.to_string(), plural(run.header.hosts.len() as u64, "host",
                 "hosts")))
-            (fact("workload", plan.workload.name().into(), String::new()))
+            @if let Some(scenario) = &plan.from_scenario {
+                (fact("scenario", truncate_text(scenario, 200), String::new()))
+            }
+            @if !timeline.ops.is_empty() { (fact("workload", plan.workload.name().into(), String::new())) }
             @if !storage.is_empty() { (fact("storage", storage.into(), stonith.unwrap_or_default())) }
             (fact("seed", run.header.seed.to_string(), String::new()))
             (fact("duration", format_duration(timeline.end), String::new()))
-            (fact("operations", format_count(timeline.ops.len() as u64), String::new()))
+            @if !timeline.ops.is_empty() {
+                (fact("operations", format_count(timeline.ops.len() as u64), String::new()))
+            }
             @match keys.totals() {
                 (0, _) => (fact("elections", format_count(timeline.election_count() as u64), no_epochs.into())),
                 (keys, elections) => (fact("elections", format_count(elections), plural(keys, "key", "keys"))),
             }
-            (fact("injected faults", format!("{acted} of {}", timeline.faults.len()),
-                if aimed.is_empty() { String::new() } else { format!("{} aimed, {hit} hit", aimed.len()) }))
+            @match timeline.faults.len() {
+                0 => (fact("injected faults", "none".into(), String::new())),
+                all => (fact("injected faults", format!("{acted} of {all}"),
+                    if aimed.is_empty() { String::new() } else { format!("{} aimed, {hit} hit", aimed.len()) })),
+            }
             (fact("violations", format_count(total(Severity::Violation)), String::new()))
             (fact("hazards", format_count(total(Severity::Hazard)), String::new()))
         }
@@ -360,19 +396,23 @@ fn variant(run: &Run) -> String {
     versions.chain(mutant).collect::<Vec<_>>().join(", ")
 }
 
-fn navigation(findings: usize) -> Markup {
+/// Links to the sections that the page has. Text from hosts is escaped, so it cannot look like an attribute.
+fn navigation(sections: &Markup) -> Markup {
     html! {
         nav aria-label="Sections" {
-            a href="#timeline" { "Timeline" }
-            a href="#explorer" { "Explorer" }
-            @if findings > 0 { a href="#anomalies" { "Findings (" (findings) ")" } }
-            a href="#promises" { "Promises" }
-            a href="#availability" { "Availability" }
-            a href="#faults" { "Faults" }
-            a href="#plan" { "Plan" }
+            @for (id, name) in SECTIONS {
+                @if sections.0.contains(&format!(" id=\"{id}\"")) { a href={ "#" (id) } { (name) } }
+            }
             button #theme type="button" hidden { "Switch theme" }
         }
     }
+}
+
+/// Returns a report with a link to the file [`SCORECARD_FILE`] beside it.
+pub fn with_scorecard_link(report: &str) -> String {
+    let link = html! { p.back { a href=(SCORECARD_FILE) { "← Scorecard" } } };
+    let top = "<header class=\"top\">";
+    report.replacen(top, &format!("{top}{}", link.0), 1)
 }
 
 fn hatch_patterns() -> Markup {

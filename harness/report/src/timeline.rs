@@ -122,9 +122,9 @@ pub struct Timeline {
     pub outages: Outages,
     /// All epochs that had a leader, in ascending order. The list is empty for systems without epochs.
     pub epochs: Vec<Epoch>,
-    /// Maps each fencing token to the number that selects its colour in the report ([`ReignSpan::leadership_rank`]). A
+    /// Maps each fencing token to the number that selects its colour in the report ([`ReignSpan::color`]). A
     /// token has the same colour as the period of leadership in which it was used.
-    pub token_ranks: BTreeMap<Token, usize>,
+    pub token_colors: BTreeMap<Token, usize>,
     /// All faults of the run, ordered by id.
     pub faults: Vec<FaultSpan>,
     /// Phases of the run, in order.
@@ -164,36 +164,29 @@ impl Timeline {
         fold.finish()
     }
 
-    /// Returns the colour number of the leader that made a write ([`ReignSpan::leadership_rank`]). The lookup
+    /// Returns the colour number of the leader that made a write ([`ReignSpan::color`]). The lookup
     /// uses the fencing token, or the time if the write has no token. Returns `None` if no period is found.
-    pub fn leadership_rank_of_write(&self, row: &StorageWrite) -> Option<usize> {
+    pub fn color_of_write(&self, row: &StorageWrite) -> Option<usize> {
         if row.token != Token::NONE {
-            return self.token_ranks.get(&row.token).copied();
+            return self.token_colors.get(&row.token).copied();
         }
         let reigns = &self.host_timelines.get(row.host_index)?.reigns;
         let started = reigns.partition_point(|bar| bar.from <= row.time);
-        reigns[..started].last().map(|bar| bar.leadership_rank)
+        reigns[..started].last().map(|bar| bar.color)
     }
 
-    /// Sets [`ReignSpan::leadership_rank`] for each period of leadership. The periods are ordered by epoch or, if the
-    /// system has no epochs, by start time.
-    fn rank(&mut self) {
-        let bars = || self.host_timelines.iter().flat_map(|lane| &lane.reigns);
-        let mut epochs: Vec<Epoch> = bars().filter_map(|bar| bar.epoch.to_option()).collect();
-        epochs.sort_unstable();
-        epochs.dedup();
-        let mut without_epoch: Vec<Nanos> = bars().filter(|bar| bar.epoch.is_none()).map(|bar| bar.from).collect();
-        without_epoch.sort_unstable();
-        for bar in self.host_timelines.iter_mut().flat_map(|lane| &mut lane.reigns) {
-            bar.leadership_rank = match bar.epoch.to_option() {
-                Some(epoch) => epochs.partition_point(|e| *e < epoch),
-                None => epochs.len() + without_epoch.partition_point(|from| *from < bar.from),
-            };
-            if let Some(token) = bar.token.filter(|token| *token != Token::NONE) {
-                self.token_ranks.insert(token, bar.leadership_rank);
+    /// Collects the epochs, and gives each reign and its token the colour of its host.
+    fn paint(&mut self) {
+        for (color, lane) in self.host_timelines.iter_mut().enumerate() {
+            for bar in &mut lane.reigns {
+                bar.color = color;
+                self.epochs.extend(bar.epoch.to_option());
+                let token = bar.token.filter(|token| *token != Token::NONE);
+                self.token_colors.extend(token.map(|token| (token, color)));
             }
         }
-        self.epochs = epochs;
+        self.epochs.sort_unstable();
+        self.epochs.dedup();
     }
 
     /// Returns the index of a host in [`Timeline::host_timelines`].
@@ -454,7 +447,7 @@ impl<'a> Fold<'a> {
         for lane in &mut p.host_timelines {
             lane.close(p.end);
         }
-        p.rank();
+        p.paint();
         let mut asked = vec![false; p.host_timelines.len()];
         p.ops.iter().for_each(|op| asked[op.host_index] = true);
         for (lane, asked) in p.host_timelines.iter_mut().zip(asked) {

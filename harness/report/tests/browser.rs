@@ -126,7 +126,7 @@ fn keys_mouse_and_links_change_the_timeline() {
     assert_eq!(press(&mut browser, "0"), "whole run");
     browser.eval("document.querySelector('[data-do=next]').click()");
     assert_ne!(window(&mut browser), "whole run");
-    browser.eval("document.querySelector('#a2 a[data-from]').click()");
+    browser.eval("document.querySelector('#a2 .on-timeline').click()");
     // The second violation lasts from 13.3 s to 15.5 s. After a click on the link to this violation, the timeline shows
     // this interval with a margin.
     assert_eq!(window(&mut browser), "13.12 s – 15.69 s");
@@ -205,7 +205,7 @@ fn evidence_fits_a_phone() {
     // This script finds evidence that is partly outside of the browser window. The script also counts scrollable tables
     // that have no shadow at the edge.
     let edges = "(() => {
-        const proof = '.cause .mark, .cause .outside, .account li, .evidence td, #promises td';
+        const proof = '.account-beside .mark, .account-beside .outside, .account li, .evidence td, #promises td';
         for (const folded of document.querySelectorAll('details')) folded.open = true;
         const shown = [...document.querySelectorAll(proof)]
             .map((e) => e.getBoundingClientRect()).filter((r) => r.width > 0);
@@ -214,7 +214,7 @@ fn evidence_fits_a_phone() {
         return {n: shown.length,
                 right: Math.max(...shown.map((r) => r.right)), left: Math.min(...shown.map((r) => r.left)),
                 bare: scrolls.filter((e) => !getComputedStyle(e).backgroundImage.includes('gradient')).length,
-                proofs: scrolls.filter((e) => e.closest('.cause, .anomaly, #promises, #faults')).length,
+                proofs: scrolls.filter((e) => e.closest('.account-beside, .anomaly, #promises, #faults')).length,
                 drawings: drawings.filter((e) => e.getBoundingClientRect().width > 0).length};
     })()";
     for width in [1280, 390, 320] {

@@ -234,6 +234,7 @@ pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path, i
         .iter()
         .filter(|step| card.ended_early.is_none() || has_trials(step));
     text.extend(steps.map(|grid| line(&format!("steps: {}", grid.summary()))));
+    text.extend(card.answers().iter().map(|answer| line(answer)));
     text += &format_legend(card, is_verbose);
     text.extend(card.coverage().map(|coverage| line(&format!("covered {coverage}"))));
     let command = card

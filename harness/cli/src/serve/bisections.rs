@@ -1,7 +1,7 @@
 //! Reads and displays the results of bisections.
 use crate::serve::index::{RunFilter, label};
 use crate::serve::pages::table;
-use crate::serve::results::{Stored, file_url, name_of};
+use crate::serve::results::{Stored, name_of};
 use maud::{Markup, html};
 use splitbrain_experiment::{Bisection, TestedVersion, VersionChange, VersionResult};
 use splitbrain_report::severity_name;
@@ -24,10 +24,11 @@ pub(crate) fn list(store: &Path, filter: &RunFilter) -> Markup {
             && ["", checker].contains(&filter.checker.as_str())
     };
     let all = Stored::newest(store, BISECTIONS_FOLDER, &filter.since);
-    html! { @for bisection in all.filter(accepts).take(MAX_BISECTIONS) { (section(&bisection.started, &bisection)) } }
+    html! { @for bisection in all.filter(accepts).take(MAX_BISECTIONS) { (section(&bisection)) } }
 }
 
-fn section(started: &str, bisection: &Bisection) -> Markup {
+fn section(bisection: &Stored<Bisection>) -> Markup {
+    let started = &bisection.started;
     let change = |what: &str, version: &str, change: &VersionChange| {
         let text = match &change.undecided[..] {
             [] => version.to_string(),
@@ -62,17 +63,20 @@ fn section(started: &str, bisection: &Bisection) -> Markup {
                 bisection.min_rate * 100.0
             )) }
         }
-        (table(&head, html! { @for version in &bisection.versions { (row(version)) } }))
+        (table(&head, html! { @for version in &bisection.versions { (row(bisection, version)) } }))
     }
 }
 
-fn row(version: &TestedVersion) -> Markup {
+fn row(bisection: &Stored<Bisection>, version: &TestedVersion) -> Markup {
     let class = match version.result {
         VersionResult::Bad => "invalid",
         VersionResult::Good => "valid",
         VersionResult::Skipped => "unknown",
     };
-    let report = version.run.as_ref().and_then(|run| file_url(&run.join("report.html")));
+    let report = version
+        .run
+        .as_ref()
+        .and_then(|run| bisection.url_of(&run.join("report.html")));
     html! {
         tr {
             td { (truncate_text(&version.version, 100)) }

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 const MAX_CHARACTERS: usize = 200;
+/// Number of equal characters that stay before the first difference.
+const CONTEXT: usize = 40;
 
 /// Returns each property that differs: its name, and its values in the two runs. If a run lacks the property, its value
 /// is the empty string.
@@ -27,10 +29,22 @@ pub fn diff_runs(a: &Path, b: &Path) -> Result<Vec<[String; 3]>, String> {
         }
     }
     rows.retain(|[_, a, b]| a != b);
-    Ok(rows
-        .into_iter()
-        .map(|row| row.map(|text| truncate_text(&text, MAX_CHARACTERS)))
-        .collect())
+    Ok(rows.into_iter().map(shorten).collect())
+}
+
+/// Cuts long values so that their first difference stays.
+fn shorten([name, a, b]: [String; 3]) -> [String; 3] {
+    let common = a.chars().zip(b.chars()).take_while(|(a, b)| a == b).count();
+    let skipped = if common < MAX_CHARACTERS - CONTEXT {
+        0
+    } else {
+        common - CONTEXT
+    };
+    let rest = |text: String| -> String {
+        let dots = (skipped > 0).then_some('…');
+        dots.into_iter().chain(text.chars().skip(skipped)).collect()
+    };
+    [name, rest(a), rest(b)].map(|text| truncate_text(&text, MAX_CHARACTERS))
 }
 
 fn properties(run: &Path) -> Result<Vec<(String, String)>, String> {
@@ -75,5 +89,19 @@ fn flatten(key: String, value: &Value, all: &mut Vec<(String, String)>) {
             .for_each(|(name, value)| flatten(format!("{key}.{name}"), value, all)),
         Value::String(text) => all.push((key, text.clone())),
         other => all.push((key, other.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_values_show_where_they_differ() {
+        let [_, a, b] = shorten(["", "old", "new"].map(|end| "ä".repeat(500) + end));
+        assert!(
+            a.starts_with('…') && a.ends_with("äold") && b.ends_with("änew"),
+            "{a} {b}"
+        );
     }
 }

@@ -13,6 +13,7 @@ pub(crate) struct Stored<T> {
     pub started: String,
     /// Name of the file.
     pub id: String,
+    store: PathBuf,
     result: T,
 }
 
@@ -48,8 +49,17 @@ impl<T: DeserializeOwned> Stored<T> {
         Some(Stored {
             started: run_store::start_time(path)?,
             id: path.file_name()?.to_str()?.to_string(),
+            store: path.ancestors().nth(2)?.into(),
             result: read_json(path)?,
         })
+    }
+
+    /// Returns the address of a file in the folder of a run, unless it was removed. The store may have moved, so only
+    /// the last three parts of the path are used.
+    pub(crate) fn url_of(&self, file: &Path) -> Option<String> {
+        let relative = file.strip_prefix(file.ancestors().nth(3)?).ok()?;
+        let relative = relative.to_str().filter(|path| self.store.join(path).is_file())?;
+        Some(format!("/files/{}", encode(relative)))
     }
 }
 
@@ -76,11 +86,4 @@ fn files_in(store: &Path, folder: &str) -> Vec<PathBuf> {
     let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
     paths.sort_by(|a, b| b.cmp(a));
     paths
-}
-
-/// Returns the address of a file in the folder of a run. The store may have moved, so only the last three parts of the
-/// path are used.
-pub(crate) fn file_url(file: &Path) -> Option<String> {
-    let relative = file.strip_prefix(file.ancestors().nth(3)?).ok()?;
-    Some(format!("/files/{}", encode(relative.to_str()?)))
 }

@@ -1,11 +1,11 @@
 //! Reads and displays the results of searches, including how long each search took to find an anomaly.
 use crate::serve::index::{RunFilter, label};
 use crate::serve::pages::{badge, encode, layout, table};
-use crate::serve::results::{MAX_LISTED, Stored, file_url, with_mutant};
+use crate::serve::results::{MAX_LISTED, Stored, with_mutant};
 use maud::{Markup, html};
 use splitbrain_core::Severity;
 use splitbrain_experiment::{ScoredSearch, StoredFinding};
-use splitbrain_report::scorecard::table_html;
+use splitbrain_report::scorecard::{orientation_html, table_html};
 use splitbrain_report::severity_name;
 use splitbrain_report::text::{format_count, format_measurement, plural, truncate_text};
 use splitbrain_runner::run_store::SEARCHES_FOLDER;
@@ -54,6 +54,8 @@ pub(crate) fn read_one(store: &Path, id: &str) -> Option<Search> {
 
 /// Returns the newest searches that match `filter`. Only its fields `system`, `checker` and `since` are used.
 pub(crate) fn read(store: &Path, filter: &RunFilter) -> Vec<Search> {
+    // The label of a program's run has its command after its title.
+    let system = filter.system.split(" (").next().unwrap_or_default();
     let accepts = |search: &Search| {
         [
             "",
@@ -62,7 +64,7 @@ pub(crate) fn read(store: &Path, filter: &RunFilter) -> Vec<Search> {
             &search.system_label(),
             &search.subject(),
         ]
-        .contains(&filter.system.as_str())
+        .contains(&system)
             && (filter.checker.is_empty()
                 || search
                     .outcome
@@ -85,7 +87,7 @@ pub(crate) fn list(searches: &[Search]) -> Markup {
                 td.n data-label="runs " { (format_count(search.outcome.summary.runs)) }
                 td.n { (search.duration()) }
                 td.own-line {
-                    @for finding in search.shown() { div { (describe(finding)) } }
+                    @for finding in search.shown() { div { (describe(search, finding)) } }
                     @for found in &search.unconfirmed { div { (truncate_text(&found.to_string(), 200)) } }
                 }
             }
@@ -94,13 +96,16 @@ pub(crate) fn list(searches: &[Search]) -> Markup {
     table(&["search (UTC)", "name", "runs", "duration", "findings"], rows)
 }
 
-fn describe(finding: &StoredFinding) -> Markup {
+fn describe(search: &Search, finding: &StoredFinding) -> Markup {
     let kind = &finding.group.kind;
-    let first = finding.run.as_ref().and_then(|run| file_url(&run.join("report.html")));
+    let first = finding
+        .run
+        .as_ref()
+        .and_then(|run| search.url_of(&run.join("report.html")));
     let minimal = finding
         .minimal
         .as_ref()
-        .and_then(|minimal| file_url(minimal.report.as_ref()?));
+        .and_then(|minimal| search.url_of(minimal.report.as_ref()?));
     html! {
         (badge(severity_name(kind.severity))) " " (truncate_text(&kind.checker, 200)) " in "
         a.report href=[first] { "run " (format_count(finding.group.first_run)) }
@@ -118,7 +123,8 @@ pub(crate) fn page(search: &Search) -> Markup {
         }
         @if let Some(card) = &search.scorecard {
             p { (card.summary()) "." }
-            (table_html(card, &|run| file_url(&run.join("report.html"))))
+            (orientation_html(card))
+            (table_html(card, &|run| search.url_of(&run.join("report.html"))))
             h2 { "Findings" }
         }
         @if search.outcome.findings.is_empty() && search.unconfirmed.is_empty() { p { "The search found no anomaly." } }
@@ -130,13 +136,13 @@ pub(crate) fn page(search: &Search) -> Markup {
             @let folded: Vec<_> = folded.map(|finding| &*finding.group.kind.checker).collect();
             article class={ "card anomaly " (severity_name(kind.severity)) } {
                 h3 { (truncate_text(title, 300)) }
-                p { (describe(finding)) ". Seen in " (plural(*runs, "run", "runs")) "." }
+                p { (describe(search, finding)) ". Seen in " (plural(*runs, "run", "runs")) "." }
                 @if !folded.is_empty() && kind.severity == Severity::Violation {
                     p.quiet { "Folded into this finding: " (truncate_text(&folded.join(", "), 600)) "." }
                 }
                 @if let Some(minimal) = &finding.minimal {
                     p {
-                        a.plan-file href=[file_url(&minimal.file)] { "The minimal plan" } " has "
+                        a.plan-file href=[search.url_of(&minimal.file)] { "The minimal plan" } " has "
                         (minimal.faults.len()) " of " (plural(minimal.faults_before as u64, "fault", "faults")) "."
                     }
                     ol { @for fault in &minimal.faults { li { (truncate_text(&fault.description, 300)) } } }

@@ -20,11 +20,10 @@ use tokio::sync::mpsc;
 /// The sandbox prevents the page from reading other runs.
 const STORED_POLICY: &str = "sandbox allow-scripts; default-src 'none'; script-src 'unsafe-inline'; \
     style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-/// Seconds after which the browser reloads the report of an active run.
-const REFRESH_SECONDS: &str = "5";
 
-/// Function that creates the HTML report of a run from its history, which may be incomplete.
-pub type LiveReportRenderer = fn(&Path) -> Result<String, String>;
+/// Function that creates the HTML report of a run from its history, which may be incomplete. The flag says
+/// whether the run is still active.
+pub type LiveReportRenderer = fn(&Path, bool) -> Result<String, String>;
 
 struct Server {
     store: PathBuf,
@@ -208,9 +207,8 @@ async fn live(State(server): Shared, Query(Selection { id, .. }): Query<Selectio
     blocking(move || {
         let (folder, summary) = server.run(&id)?;
         let create = server.live_report.lock().unwrap_or_else(PoisonError::into_inner);
-        let refresh = (summary.state == "running").then_some([(header::REFRESH, REFRESH_SECONDS)]);
-        let report = Html(create(&folder).map_err(failed)?);
-        Ok((refresh, [(header::CONTENT_SECURITY_POLICY, STORED_POLICY)], report).into_response())
+        let report = Html(create(&folder, summary.state == "running").map_err(failed)?);
+        Ok(([(header::CONTENT_SECURITY_POLICY, STORED_POLICY)], report).into_response())
     })
     .await
 }

@@ -1,7 +1,7 @@
 //! Reads and displays the results of sweeps.
 use crate::serve::index::{RunFilter, label};
 use crate::serve::pages::{badge, encode, layout, table};
-use crate::serve::results::{MAX_LISTED, Stored, file_url, name_of, with_mutant};
+use crate::serve::results::{MAX_LISTED, Stored, name_of, with_mutant};
 use maud::{Markup, html};
 use splitbrain_core::Validity;
 use splitbrain_experiment::{SweepFinding, SweepOutcome, SweepPoint};
@@ -94,7 +94,7 @@ fn result(point: &SweepPoint) -> Markup {
 
 /// Creates the page of one sweep: its findings, and the result of each point.
 pub(crate) fn page(sweep: &Sweep) -> Markup {
-    let url = |run: &Option<PathBuf>, file| run.as_ref().and_then(|run| file_url(&run.join(file)));
+    let url = |run: &Option<PathBuf>, file| run.as_ref().and_then(|run| sweep.url_of(&run.join(file)));
     let rows = html! {
         @for point in &sweep.points {
             tr {

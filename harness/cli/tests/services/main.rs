@@ -22,6 +22,7 @@ mod init;
 mod init_dialogue;
 mod junit_schemas;
 mod log_triggers;
+mod members;
 mod membership;
 mod nats;
 mod observed;

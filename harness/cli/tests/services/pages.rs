@@ -132,11 +132,7 @@ fn the_first_screen_has_the_drawing_and_the_account_of_the_cause() {
         assert!(rest.is_some(), "{run} lacks {parts:?}: {account}");
         assert_eq!(browser.eval(COVERED_LABELS), json!([]), "{run}");
         check_links_of_steps(&mut browser, run);
-        browser.eval(
-            "new Promise((done) => {
-               addEventListener('hashchange', () => done(0), {once: true});
-               document.querySelector('#first-anomaly > p a').click(); })",
-        );
+        browser.eval("document.querySelector('#first-anomaly > p a').click()");
         browser.frame();
         let lines = text(&mut browser, "#a1");
         assert!(lines.contains(line), "{run}: {lines}");
@@ -152,9 +148,7 @@ fn check_links_of_steps(browser: &mut Chromium, run: &str) {
         "(async () => {
            const found = [];
            for (const link of document.querySelectorAll('#first-anomaly .account a')) {
-             if (link.hash !== location.hash) {
-               await new Promise((done) => { addEventListener('hashchange', done, {once: true}); link.click(); });
-             }
+             link.click();
              const pinned = document.getElementById('pinned'), text = pinned.checkVisibility() ? pinned.innerText : '';
              const isLine = text.startsWith('log') && text.includes(` at ${link.textContent.slice(0, -2)}`);
              found.push(link.title.startsWith('event') ? text.includes(link.title) : isLine);
@@ -258,7 +252,7 @@ fn the_store_can_be_browsed() {
     let live = server.get(link.as_str().unwrap(), 200);
     active.kill().unwrap();
     active.wait().unwrap();
-    assert!(live.contains("refresh: 5") && live.contains("still running"));
+    assert!(live.contains("<body data-live>") && live.contains("still running"));
     assert_eq!(browser.errors, [""; 0]);
 }
 

@@ -80,6 +80,9 @@ pub struct Written {
     /// `true` in a scenario on real hosts; otherwise `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub await_takeover: Option<bool>,
+    /// Name of the scenario whose faults the script has. Only reports use it. Default: none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub from_scenario: Option<String>,
     /// Numbers of the episodes whose faults end [after a clean takeover](scenarios.md#waits). Default: none.
     #[serde(skip_serializing_if = "is_default")]
     pub end_early: Option<Vec<u32>>,
@@ -215,6 +218,9 @@ pub struct Plan {
     /// The key `await-takeover`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub await_takeover: Option<bool>,
+    /// The key `from-scenario`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from_scenario: Option<String>,
     /// The key `end-early`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub end_early: Vec<u32>,
@@ -280,6 +286,7 @@ impl Plan {
             upgrade_to: None,
             check_standbys: None,
             await_takeover: None,
+            from_scenario: None,
             end_early: Vec::new(),
             speed: None,
             speed_after: None,
@@ -315,6 +322,7 @@ impl Written {
             name, system, environment, nodes, candidates, workload, storage, time_limit, rate, end_early, script, hosts,
             docker, kubernetes, vagrant;
             stonith, seed, mutant, upgrade_to, check_standbys, await_takeover, speed, speed_after, speed_before,
+            from_scenario,
             definition);
         overlay!(self.faults => plan.faults; kinds, every, lasting, shapes, targets;);
         plan.options.extend(self.options.unwrap_or_default());

@@ -339,7 +339,7 @@ impl Run {
             validity: verdict::worst_validity(verdicts),
             summary: self.summary(),
             seed: history.header.seed,
-            replay_command: self.replay_command(&history.header),
+            replay_command: self.replay_command(self.dir.as_deref()),
             versions: history.header.versions.clone(),
             harness: history.header.harness.clone(),
             events: history.events.len(),
@@ -372,10 +372,23 @@ impl Run {
         }
     }
 
-    /// Creates the HTML report.
+    /// Creates the HTML report. Its commands and links are relative to the folder of the run, so this folder can move.
     pub fn html_report(&self) -> String {
-        self.render(|report| {
+        self.page(false)
+    }
+
+    /// Like [`Run::html_report`], for a run that is still active. The page reloads itself.
+    #[doc(hidden)]
+    pub fn live_html_report(&self) -> String {
+        self.page(true)
+    }
+
+    fn page(&self, is_live: bool) -> String {
+        let has = |name| self.dir.as_ref().is_some_and(|run| run.join(name).is_file());
+        let here = self.dir.as_ref().map(|_| Path::new("."));
+        let page = self.render_in(here, |report| {
             let mut attachments = Attachments::new(report);
+            attachments.is_live = is_live;
             attachments.logs.add_votes(self.votes.iter().copied());
             if let Some(run) = &self.dir {
                 attachments.logs.marked_lines = self.marked_lines;
@@ -386,24 +399,22 @@ impl Run {
                     }
                 };
                 splitbrain_host::logs::read_timed_lines(run, &hosts, add);
-                let command = |name, path: &Path| {
-                    format!("splitbrain {name} {}", plan_file::shell_quote(&path.to_string_lossy()))
-                };
-                let schedule = Some(run.join("schedule.toml")).filter(|file| file.is_file());
+                let schedule = if has("schedule.toml") { "schedule.toml" } else { "." };
                 attachments.next_steps = vec![
-                    ("Find the necessary faults", command("shrink", run)),
-                    (
-                        "Repeat the same faults",
-                        command("run", schedule.as_ref().unwrap_or(run)),
-                    ),
-                    ("Search for other anomalies", command("search", &run.join("plan.toml"))),
+                    ("Find the necessary faults", "splitbrain shrink .".into()),
+                    ("Repeat the same faults", format!("splitbrain run {schedule}")),
+                    ("Search for other anomalies", "splitbrain search plan.toml".into()),
                 ];
-                if run.join(MINIMAL_FILE).is_file() {
+                if has(MINIMAL_FILE) {
                     attachments.next_steps.remove(0);
                 }
             }
             splitbrain_report::render_html_report(report, &attachments)
-        })
+        });
+        match has(splitbrain_report::SCORECARD_FILE) {
+            true => splitbrain_report::with_scorecard_link(&page),
+            false => page,
+        }
     }
 
     /// Summarizes the run in Markdown.
@@ -428,27 +439,35 @@ impl Run {
     }
 
     pub(crate) fn render<T>(&self, render: impl FnOnce(&splitbrain_report::Run<'_>) -> T) -> T {
+        self.render_in(self.dir.as_deref(), render)
+    }
+
+    /// `dir` is the path by which commands name the folder of the run.
+    fn render_in<T>(&self, dir: Option<&Path>, render: impl FnOnce(&splitbrain_report::Run<'_>) -> T) -> T {
         let header = &self.history.header;
+        let plan = &header.plan;
+        let name = match plan.name == splitbrain_core::deploy::SYSTEM_NAME {
+            true => plan.title(),
+            false => plan.name.clone(),
+        };
+        let scenario = plan.from_scenario.as_ref().map(|scenario| format!(", {scenario}"));
         render(&splitbrain_report::Run {
             header,
             events: &self.history.events,
             verdicts: &self.verdicts,
-            replay_command: &self.replay_command(header),
-            title: &format!("{}, seed {}", header.plan.name, header.seed),
+            replay_command: &self.replay_command(dir),
+            title: &format!("{name}{}, seed {}", scenario.unwrap_or_default(), header.seed),
             partial_line_bytes: self.history.partial_line_bytes,
             facts: &self.facts,
         })
     }
 
-    fn replay_command(&self, header: &Header) -> String {
-        if let Some(dir) = self
-            .dir
-            .as_ref()
-            .filter(|_| faults_that_seed_lost(&self.history).is_some())
-        {
+    fn replay_command(&self, dir: Option<&Path>) -> String {
+        let header = &self.history.header;
+        if let Some(dir) = dir.filter(|_| faults_that_seed_lost(&self.history).is_some()) {
             return format!("splitbrain run {}", plan_file::shell_quote(&dir.to_string_lossy()));
         }
-        plan_file::replay_command(&header.plan, header.seed, self.dir.as_deref())
+        plan_file::replay_command(&header.plan, header.seed, dir)
     }
 }
 

@@ -356,7 +356,14 @@ impl Sequence {
         // A long name must fit between its replica and the server.
         let squeezed = |text: &str| (text.chars().count() > 30).then_some(250);
         let height = ROW * (self.rows().count() + 1) + 10;
-        html! {
+        html! { div.requests {
+            ol aria-label="Order of the requests" { @for (message, _, text, answer) in self.rows() {
+                li.disturbed[message.is_disturbed] {
+                    span.quiet { (format!("{:.2} s ", message.seconds)) }
+                    b { (truncate_text(&message.host, 12)) } " " (text)
+                    @if !answer.is_empty() { " → " (answer) }
+                }
+            } }
             svg.sequence viewBox={ "0 0 800 " (height) } role="img" aria-label="Order of the requests" {
                 @for (name, x) in replicas.iter().zip(lanes).chain([(&"server", SERVER)]) {
                     text.host x=(x) y="16" text-anchor="middle" { (truncate_text(name, 12)) }
@@ -382,6 +389,6 @@ impl Sequence {
                     }
                 }
             }
-        }
+        } }
     }
 }

@@ -1,8 +1,8 @@
 //! Creates the section about findings. A finding shows its account. Its evidence, the log lines near the evidence and
 //! its other anomalies are folded.
 use super::partitions::Partitions;
-use super::{log_lines, story};
-use crate::account::{Account, padded};
+use super::{interactive, log_lines, story};
+use crate::account::Account;
 use crate::findings::{Finding, NumberedAnomaly};
 use crate::related_faults::{describe_faults, related_faults};
 use crate::text::{format_count, format_time, show_hidden_chars, truncate_text};
@@ -118,7 +118,8 @@ impl<'a> Findings<'a> {
             self.timeline,
             MAX_FAULTS,
         );
-        let (from, to) = padded(anomaly.from, anomaly.to, self.timeline.end);
+        let (from, to) = interactive::window_of(anomaly, run.events, self.timeline.end);
+        let window = format!("#t={}-{}", from.as_secs_f64(), to.as_secs_f64());
         let selection = anomaly.evidence.last().map(|index| format!("&e={index}"));
         html! {
             p.quiet {
@@ -132,7 +133,7 @@ impl<'a> Findings<'a> {
             @if !evidence.is_empty() { (table(n.anomaly_number, &evidence)) }
             (log_lines::nearby_logs_html(run, &self.attachments.logs, n, hosts))
             p.actions {
-                a.button href="#timeline" data-from=(from.0 / 1_000) data-to=(to.0 / 1_000) { "Show on the timeline" }
+                a.button.on-timeline href=(window) { "Show on the timeline" }
                 a.button href=(story::explorer_link(anomaly.from, anomaly.to, &selection.unwrap_or_default())) {
                     "Open in the explorer"
                 }

@@ -15,24 +15,28 @@ const WIDTH: f64 = 960.0;
 pub(super) const LEFT: f64 = 64.0;
 pub(super) const RIGHT: f64 = 948.0;
 
-/// Creates the section about availability and latency. `with_failovers` adds the table of failover times.
+/// Creates the section about availability and latency, if the run has operations or leaders. `with_failovers` adds the table of failover times.
 pub fn charts_section(run: &Run, timeline: &Timeline, with_failovers: bool) -> Markup {
     let (ops, what) = operations_to_chart(timeline);
     let bins = OperationBins::from_operations(timeline, &ops);
     let shape = run.header.plan.shape();
+    if ops.is_empty() && !shape.has_leaders() {
+        return Markup::default();
+    }
     html! {
         section #availability aria-labelledby="availability-h" {
-            h2 #availability-h { "Availability and latency during faults" }
-            (figures(&ops, what))
+            h2 #availability-h { "Availability " @if !ops.is_empty() { "and latency " } "during faults" }
+            @if !ops.is_empty() { (figures(&ops, what)) }
             @if shape.has_leaders() { (leadership(timeline, shape)) }
             @if with_failovers { (failover_table(run, timeline)) }
-            details.card {
-                summary { "Charts of throughput, latency, leaders and failovers" }
-                (counts(timeline, &bins, what))
-                (latency(timeline, &bins, what))
+            @let charts = html! {
+                @if !ops.is_empty() { (counts(timeline, &bins, what)) (latency(timeline, &bins, what)) }
                 @if shape.is_cluster() { (leaders(timeline)) }
-                @if shape.has_leaders() && shape.holders() == 1 { (failover_chart(timeline)) }
-            }
+                @if shape.has_leaders() && shape.holders() == 1 && !timeline.outages.failovers.is_empty() {
+                    (failover_chart(timeline))
+                }
+            };
+            @if !charts.0.is_empty() { details.card { summary { "Charts" } (charts) } }
         }
     }
 }
@@ -86,10 +90,13 @@ fn leadership(timeline: &Timeline, shape: LeaderShape) -> Markup {
             (fact("without a leader", &format_duration(outages.leaderless),
                 &format!("{:.1} % of the faults phase", outages.leaderless_percent())))
             (fact("longest time without a leader", &format_duration(outages.longest_leaderless), "during faults"))
-            (fact("failover p50", &median, &format!("max {max}, {}{unmeasured}", plural(n, "failover", "failovers"))))
-            @if shape.is_single() {
+            @if n > 0 {
+                @let failovers = plural(n, "failover", "failovers");
+                (fact("failover p50", &median, &format!("max {max}, {failovers}{unmeasured}")))
+            }
+            @if shape.is_single() && several > 0 {
                 (fact("possibly several leaders", &format_duration(Nanos(several)),
-                    &format!("{share} of the faults phase, but not proven", share = share(several, all))))
+                    &format!("{share} of the faults phase", share = share(several, all))))
             }
         }
     }
@@ -288,7 +295,7 @@ fn leaders(timeline: &Timeline) -> Markup {
     let note = html! {
         span.led-one-text { "one leader" } " served, or " span.led-none-text { "none" }
         " (disabled by a fault or deposed, without a successor); "
-        span.led-many-text { "several" } " candidates possibly believed that they were the leader (not proven)"
+        span.led-many-text { "several" } " candidates possibly believed that they were the leader"
     };
     frame(timeline, "Leaders", note, HEIGHT, inner)
 }

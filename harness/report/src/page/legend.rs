@@ -36,7 +36,7 @@ pub fn legend(timeline: &Timeline, anomalies: &[NumberedAnomaly]) -> Markup {
                     svg width=(colors * 14) height="12" aria-hidden="true" {
                         @for i in 0..colors { rect class=(format!("e{i}")) x=(i * 14) width="14" height="12" {} }
                     }
-                    "reigns, one colour " @if timeline.epochs.is_empty() { "each" } @else { "per epoch" }
+                    "reigns, one colour for each host"
                 }
             }
             @if lanes().flat_map(|lane| &lane.reigns).any(|reign| reign.definite_end < reign.to) {

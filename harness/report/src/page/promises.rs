@@ -52,7 +52,7 @@ fn found(verdicts: &[Verdict], guarantee: Guarantee, promised: bool) -> Found {
 fn holds(promise: &Promise) -> String {
     match promise.binding_conditions() {
         Holds::Always => "always".into(),
-        Holds::Never => "never promised".into(),
+        Holds::Never => "never".into(),
         Holds::Unless(kinds) => {
             let names = kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(" or ");
             format!("unless {names} explains it")
@@ -152,7 +152,7 @@ fn row_html(row: &Row) -> Markup {
         tr {
             td { code { (show_hidden_chars(row.name)) } }
             td.figure { (found_cell(&row.found)) }
-            td.own-line data-label="promised " {
+            td.own-line data-label=[row.promise.map(|_| "promised: ")] {
                 @if let Some(promise) = row.promise {
                     (holds(promise))
                     @if let Some(bound) = promise.time_bound {
@@ -162,7 +162,7 @@ fn row_html(row: &Row) -> Markup {
                             @if promise.is_estimate { " (our estimate)" }
                         }
                     }
-                } @else { "–" }
+                }
             }
             td.wide.own-line {
                 @if row.promise.is_none() && figures.is_empty() { (show_hidden_chars(seen)) } @else {

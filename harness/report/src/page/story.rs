@@ -41,7 +41,7 @@ pub fn story_html(run: &Run, partitions: &Partitions, finding: &Finding, account
     let drawing = drawing(run, finding, account);
     let key = drawing.key();
     html! {
-        div.cause {
+        div.account-beside {
             div.drawing {
                 (drawing.svg())
                 p.quiet.key { (key) }

@@ -354,7 +354,7 @@ impl SvgTimeline<'_> {
     }
 
     fn reign(&self, bar: &ReignSpan, y: f64) -> Markup {
-        let class = format!("e{}", bar.leadership_rank % 10);
+        let class = format!("e{}", bar.color % 10);
         let x0 = self.x(bar.from);
         let xd = self.x(bar.definite_end);
         let x1 = self.x(bar.to);
@@ -392,7 +392,7 @@ impl SvgTimeline<'_> {
             (Some(_), capacity) if capacity < bar.name().len() => "leads".to_string(),
             (Some(_), _) => bar.name(),
         };
-        let rim = format!("epoch-rim r{}", bar.leadership_rank % 10);
+        let rim = format!("epoch-rim r{}", bar.color % 10);
         html! {
             @if text_capacity(x0, xd) >= text.len() {
                 (fitted(&text, x0, xd, y + 24.0, &rim))
@@ -420,7 +420,7 @@ impl SvgTimeline<'_> {
             line.grid x1=(self.size.left) x2=(self.size.right) y1=(coord(y + 26.0)) y2=(coord(y + 26.0)) {}
             @for (i, row) in self.sample(accepted).into_iter().chain(self.sample(rejected)) {
                 @let x = self.x(row.time);
-                @let class = self.timeline.leadership_rank_of_write(row).map_or("e-none".into(), |rank| format!("e{}",
+                @let class = self.timeline.color_of_write(row).map_or("e-none".into(), |rank| format!("e{}",
                     rank % 10));
                 @if row.seq.is_some() {
                     rect class=(class) x=(coord(x - 1.0)) y=(coord(y + 6.0)) width="2.5" height="20" data-i=(i) {}

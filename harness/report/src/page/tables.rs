@@ -15,29 +15,26 @@ const MAX_OPEN_FAULTS: usize = 10;
 
 /// Creates the table of faults. For each fault, the table also shows the proof that the fault took effect.
 pub fn faults_section(timeline: &Timeline, partitions: &Partitions) -> Markup {
-    html! {
+    html! { @if !timeline.faults.is_empty() {
         details #faults.section open[timeline.faults.len() <= MAX_OPEN_FAULTS] {
             summary { h2 { "Faults" } span.quiet { (format_count(timeline.faults.len() as u64)) } }
-            @if timeline.faults.is_empty() { p.quiet { "No fault was injected." } }
-            @else {
-                div.scroll tabindex="0" role="group" aria-label="Faults" {
-                    table.stack {
-                        thead { tr {
-                            th scope="col" { "fault" } th scope="col" { "began" } th scope="col" { "healed" }
-                                th scope="col" { "what" }
-                            th scope="col" { "targets" } th scope="col" { "aim" } th scope="col" { "proof" }
-                        } }
-                        tbody {
-                            @for (n, f) in timeline.detail.downsample(&timeline.faults).into_iter().enumerate() {
-                                @let graph = (n < MAX_GRAPHS).then(|| partitions.graph(f.fault_number));
-                                (fault(timeline, f, graph.flatten()))
-                            }
+            div.scroll tabindex="0" role="group" aria-label="Faults" {
+                table.stack {
+                    thead { tr {
+                        th scope="col" { "fault" } th scope="col" { "began" } th scope="col" { "healed" }
+                            th scope="col" { "what" }
+                        th scope="col" { "targets" } th scope="col" { "aim" } th scope="col" { "proof" }
+                    } }
+                    tbody {
+                        @for (n, f) in timeline.detail.downsample(&timeline.faults).into_iter().enumerate() {
+                            @let graph = (n < MAX_GRAPHS).then(|| partitions.graph(f.fault_number));
+                            (fault(timeline, f, graph.flatten()))
                         }
                     }
                 }
             }
         }
-    }
+    } }
 }
 
 fn fault(timeline: &Timeline, f: &FaultSpan, graph: Option<Markup>) -> Markup {

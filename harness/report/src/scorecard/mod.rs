@@ -1,10 +1,11 @@
 //! The scorecard of a search: its causes and one row for each scenario, as a page, as Markdown and as JUnit XML.
+mod answers;
 mod comparison;
 mod page;
 mod steps;
 
 pub use comparison::{Comparison, compare};
-pub use page::{render_html, table_html};
+pub use page::{orientation_html, render_html, table_html};
 pub use steps::{StepGrid, StepTrial};
 
 use crate::causes::{CauseKind, Diagnosis, Reading, Sketch, diagnose};
@@ -27,6 +28,15 @@ pub struct Scorecard {
     /// What readers call the system. It is empty in the scorecards of earlier releases.
     #[serde(default)]
     pub title: String,
+    /// When the scorecard began, such as `2026-11-20 19:05 UTC`. This and the next two are empty in earlier releases.
+    #[serde(default)]
+    pub started: String,
+    /// Version of Splitbrain.
+    #[serde(default)]
+    pub version: String,
+    /// Command of the tested program, or the name of a built-in system.
+    #[serde(default)]
+    pub program: String,
     /// A sentence that says what no row could check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchecked: Option<String>,
@@ -154,6 +164,9 @@ pub struct Row {
     pub double_work_lasts: bool,
     /// Largest number of acknowledged writes that a run has lost.
     pub lost_writes: Option<u64>,
+    /// Whether a resource accepted a token after a higher one. `None` if no run had tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_decreased: Option<bool>,
     /// Shortest time from the last work of an old leader to the end of its lease, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub margin: Option<f64>,
@@ -464,6 +477,7 @@ impl Scorecard {
             escape(self.subject()),
             escape(&self.summary())
         );
+        text.extend(self.answers().iter().map(|answer| format!("{}.\n\n", escape(answer))));
         text.extend(
             self.unchecked
                 .iter()

@@ -124,14 +124,14 @@ impl StepGrid {
         html! {
             h2 { "Steps" }
             p.quiet { (self.summary()) "." }
-            @if !rows.is_empty() { section { div.scroll tabindex="0" { table {
+            @if !rows.is_empty() { section { div.scroll tabindex="0" { table.stack.steps {
                 thead { tr {
                     th scope="col" { "step" }
-                    @for name in columns { th scope="col" { (truncate_text(name, MAX_NAME)) } }
+                    @for name in &columns { th scope="col" { (truncate_text(name, MAX_NAME)) } }
                 } }
                 tbody { @for (place, cells) in rows { tr {
-                    td { code { (place) } }
-                    @for cell in cells { td { @if let Some(trial) = cell {
+                    td.own-line { code.long { (place) } }
+                    @for (name, cell) in columns.iter().zip(cells) { td data-label={ (name) " " } { @if let Some(trial) = cell {
                         span class={ "badge " (trial.result.class()) } title=(truncate_text(&trial.summary, 400)) {
                             (trial.result.name())
                         }

@@ -13,9 +13,8 @@ pub struct ReignSpan {
     pub to: Nanos,
     /// Epoch of the leadership. The value is [`Epoch::NONE`] for systems without epochs.
     pub epoch: Epoch,
-    /// Number that selects the colour of this leadership in drawings. The number is the index of `epoch` in the sorted
-    /// list of all epochs.
-    pub leadership_rank: usize,
+    /// Number that selects the colour of this leadership in drawings. It is the index of the host.
+    pub color: usize,
     /// Fencing token that the leader used in this period.
     pub token: Option<Token>,
     /// Sequence number that the candidate assigned to this period of leadership.
@@ -32,7 +31,7 @@ impl ReignSpan {
             definite_end: reign.definitely_led_until().time,
             to: reign.end.as_ref().map_or(end, |(at, _)| at.time),
             epoch: reign.claim.epoch,
-            leadership_rank: 0,
+            color: 0,
             token: reign.claim.token,
             reign: reign.claim.reign,
             end_reason: reign.end.as_ref().map(|(_, ending)| ending.clone()),

@@ -263,18 +263,14 @@ fn without_epochs_reigns_are_ranked_by_time() {
     let ranks: Vec<_> = p.host_timelines[0]
         .reigns
         .iter()
-        .map(|bar| (bar.leadership_rank, bar.name()))
+        .map(|bar| (bar.color, bar.name()))
         .collect();
-    assert_eq!(ranks, [(0, "reign 1".into()), (1, "reign 2".into())]);
-    assert!(p.epochs.is_empty() && p.token_ranks.is_empty());
-    let writes: Vec<_> = p
-        .storage_writes
-        .iter()
-        .map(|row| p.leadership_rank_of_write(row))
-        .collect();
+    assert_eq!(ranks, [(0, "reign 1".into()), (0, "reign 2".into())]);
+    assert!(p.epochs.is_empty() && p.token_colors.is_empty());
+    let writes: Vec<_> = p.storage_writes.iter().map(|row| p.color_of_write(row)).collect();
     assert_eq!(
         writes,
-        [Some(0), Some(1)],
+        [Some(0), Some(0)],
         "a write without a token is coloured by its writer's reign"
     );
 }
@@ -287,16 +283,9 @@ fn synthetic_run_has_the_expected_timeline() {
         (p.election_count(), p.epochs.len(), p.complete, p.end),
         (8, 8, true, ms(47_000))
     );
-    let five = p
-        .host_timelines
-        .iter()
-        .flat_map(|l| &l.reigns)
-        .find(|bar| bar.epoch == Epoch(5));
-    assert_eq!(
-        five.unwrap().leadership_rank,
-        3,
-        "epoch 4 had no leader, and takes no colour"
-    );
+    for (index, lane) in p.host_timelines.iter().enumerate() {
+        assert!(lane.reigns.iter().all(|bar| bar.color == index));
+    }
     assert_eq!(p.faults.len(), 9);
     assert_eq!(p.faults.iter().filter(|f| f.active_since.is_some()).count(), 7);
     let failed = &p.faults[4];

@@ -218,9 +218,8 @@ fn with_step_down_of_leader(signal: &Signal, view: View, episode: &Episode) -> S
         return signal.clone();
     };
     // The best line can name one of several reasons. The new role is logged for each of them.
-    let is_role = |line: &&StepDown| {
-        line.time.0.abs_diff(best.time.0) < SAME_MOMENT.0 && words::names_follower(&line.pattern)
-    };
+    let is_role =
+        |line: &&StepDown| line.time.0.abs_diff(best.time.0) < SAME_MOMENT.0 && words::names_follower(&line.pattern);
     let signal = signal.with_deposed(without_reason(&best.pattern));
     match lines.iter().find(is_role) {
         Some(role) => signal.with_deposed(&role.pattern),

@@ -57,6 +57,15 @@ impl KnownAnomaly {
 }
 
 impl Baseline {
+    /// Returns the name that the entries of `plan` have. A compose project is named after its folder, which differs
+    /// between checkouts, so a baseline of one project applies to it under any name.
+    pub(crate) fn name_of<'a>(&'a self, plan: &'a Plan) -> &'a str {
+        let is_of_folder = plan.compose.project.as_ref() == Some(&plan.name);
+        let is_only = |first: &&KnownScenario| self.scenario.iter().all(|entry| entry.name == first.name);
+        let only = self.scenario.first().filter(is_only).filter(|_| is_of_folder);
+        only.map_or(&plan.name, |entry| &entry.name)
+    }
+
     fn entries<'a>(&'a self, name: &'a str, scenario: Option<&'a str>) -> impl Iterator<Item = &'a KnownScenario> {
         self.scenario
             .iter()
@@ -75,7 +84,7 @@ impl Baseline {
     /// Returns whether this kind of anomaly is known in one scenario. The entries of the scenario have priority.
     pub(crate) fn knows_in_scenario(&self, plan: &Plan, scenario: &str, kind: &FindingKind) -> bool {
         let known = self
-            .entries(&plan.name, Some(scenario))
+            .entries(self.name_of(plan), Some(scenario))
             .map(|entry| entry.anomalies.contains(&kind.to_string()));
         known.max().unwrap_or_else(|| self.lists(plan, kind))
     }
@@ -83,7 +92,7 @@ impl Baseline {
     /// Like [`Baseline::knows_in_scenario`], for a scenario without faults. An older baseline lacks it, and has charged
     /// its findings to the other scenarios.
     pub(crate) fn knows_without_faults(&self, plan: &Plan, scenario: &str, kind: &FindingKind) -> bool {
-        match self.entries(&plan.name, Some(scenario)).next() {
+        match self.entries(self.name_of(plan), Some(scenario)).next() {
             Some(_) => self.knows_in_scenario(plan, scenario, kind),
             None => self.knows_in_search(plan, kind),
         }
@@ -93,7 +102,7 @@ impl Baseline {
     pub(crate) fn knows_in_search(&self, plan: &Plan, kind: &FindingKind) -> bool {
         self.lists(plan, kind)
             || self
-                .entries(&plan.name, None)
+                .entries(self.name_of(plan), None)
                 .any(|entry| entry.anomalies.contains(&kind.to_string()))
     }
 
@@ -114,6 +123,15 @@ impl Baseline {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_compose_project_keeps_its_baseline_in_another_folder() {
+        let baseline = Baseline::parse("[[scenario]]\nname = 'first'\nscenario = 'b'\n").unwrap();
+        let mut plan = Plan::new("second", splitbrain_core::Environment::Compose);
+        assert_eq!(baseline.name_of(&plan), "second");
+        plan.compose.project = Some("second".into());
+        assert_eq!(baseline.name_of(&plan), "first");
+    }
 
     #[test]
     fn the_limit_is_the_longest_time_plus_the_spread_of_all_entries() {

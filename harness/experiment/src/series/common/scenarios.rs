@@ -176,6 +176,8 @@ impl Setting {
             .unwrap_or_default();
         let takeovers = self.recovery().max(failover) * episode_ends(&script, 1).len() as u64;
         let mut plan = self.with_script(script).as_scenario();
+        let names: Vec<_> = cases.iter().map(|case| case.name.as_str()).collect();
+        plan.from_scenario = Some(names.join(","));
         if plan.environment != Environment::Sim {
             plan.time_limit = (plan.time_limit + takeovers).min(MAX_TIME_LIMIT);
         }

@@ -82,6 +82,8 @@ impl Entry {
 pub struct Card<'a> {
     options: &'a ScorecardOptions,
     name: String,
+    /// The name of this plan in the baseline.
+    baseline_name: String,
     seed: u64,
     fails_from: Severity,
     entries: Vec<Entry>,
@@ -209,6 +211,7 @@ impl<'a> Card<'a> {
         let mut card = Card {
             options,
             name: setting.header.plan.name.clone(),
+            baseline_name: options.baseline.name_of(&setting.header.plan).into(),
             seed: setting.header.seed,
             fails_from,
             entries: fault_free.into_iter().chain(own.map(|(_, entry)| entry)).collect(),
@@ -440,7 +443,7 @@ impl<'a> Card<'a> {
         entry.attempts.push(attempt);
         let entry = &self.entries[index];
         let (decisive, standing) = rows::decisive(&entry.attempts, self.charges(index)).expect("the row has a run");
-        let limit = self.options.baseline.time_limit(&self.name, &entry.row);
+        let limit = self.options.baseline.time_limit(&self.baseline_name, &entry.row);
         let times = entry.row.times();
         let is_slow = limit.is_some_and(|limit| times.iter().all(|time| *time > limit));
         let fact = RowFact::Recorded {
@@ -577,13 +580,16 @@ impl<'a> Card<'a> {
                 .flat_map(|attempt| attempt.failing(charges))
                 .collect();
             let is_new = |kind: &&FindingKind| self.is_new(plan, &row, kind);
-            let limit = baseline.time_limit(&self.name, &row);
+            let limit = baseline.time_limit(&self.baseline_name, &row);
             let fastest = row
                 .times()
                 .iter()
                 .copied()
                 .reduce(f64::min)
                 .filter(|_| row.times().len() > 1);
+            let findings = entry.attempts.iter().flat_map(|attempt| &attempt.findings);
+            let mut kinds = findings.map(|found| &found.kind).filter(|kind| charges.includes(kind));
+            let is_known_hazard = row.result == RowResult::Hazard && !kinds.any(|kind| is_new(&kind));
             if failing.iter().any(is_new) {
                 row.fails = true;
                 row.change = (!baseline.is_empty()).then_some(Change::New);
@@ -591,7 +597,7 @@ impl<'a> Card<'a> {
                 row.fails = true;
                 row.change = Some(Change::Slower);
                 row.summary = format!("each run took {fastest:.1} s or more, and the baseline allows {limit:.1} s");
-            } else if !failing.is_empty() {
+            } else if !failing.is_empty() || is_known_hazard {
                 row.change = Some(Change::Known);
             }
             let needed = self.options.clean_runs.get(&row.scenario);
@@ -607,6 +613,13 @@ impl<'a> Card<'a> {
         self.add_steps(&mut card);
         card.name = self.name;
         card.title = plan.title();
+        card.started = (jiff::Timestamp::now() - self.began.elapsed())
+            .strftime("%F %R UTC")
+            .to_string();
+        card.version = env!("CARGO_PKG_VERSION").into();
+        let mut commands = plan.deploy.programs().map(|program| &program.command);
+        let command = commands.find(|command| !command.is_empty());
+        card.program = PlanSecrets::of(plan).mask(command.unwrap_or(&card.title));
         card.seconds = self.seconds;
         card.program_seconds = self.is_fast.then(|| self.seen_time.as_secs_f64());
         card.busy = self.busy;

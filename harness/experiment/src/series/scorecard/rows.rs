@@ -200,6 +200,8 @@ impl Attempt {
         let figure = |names: &[&str]| names.iter().find_map(|name| run.figures.get(*name).copied());
         row.runs += 1;
         row.seconds += run.duration.as_secs_f64();
+        let decreases = splitbrain_elections::TOKEN_DECREASES.map(|name| Some(figure(&[name])? > 0.0));
+        row.token_decreased = decreases.into_iter().fold(row.token_decreased, Option::max);
         if self.doubt.is_some()
             && self
                 .findings

@@ -65,6 +65,7 @@ static JOB: LazyLock<Regex> = LazyLock::new(|| words(r"\b(job|task|cron)"));
 static END: LazyLock<Regex> = LazyLock::new(|| words(r"\b(finished|completed|done|succeeded|ended)\b"));
 static QUEUED: LazyLock<Regex> = LazyLock::new(|| words(r"\b(deferr|enqueu|queued)"));
 static SKIPPED: LazyLock<Regex> = LazyLock::new(|| words(r"skip|already|another|other|\bdue\b|check|poll"));
+static NO_LEADER: LazyLock<Regex> = LazyLock::new(|| words(r"no (?:\w+ )?leader"));
 static FOLLOWER: LazyLock<Regex> = LazyLock::new(|| words(r"follower|standby|secondary|passive|backup"));
 /// What a replica does about a lock that it lacks.
 static WAITING: LazyLock<Regex> =
@@ -116,7 +117,8 @@ pub fn rank_election(phrase: &str) -> Rank {
 /// Ranks a part of a log line as the line of a leader that steps down.
 pub fn rank_step_down(phrase: &str) -> Rank {
     let phrase = &*separated(phrase);
-    let is_plain = STEP_DOWN.is_match(phrase) || REVOKED.is_match(phrase) || DEMOTION.is_match(phrase);
+    let plain = [&STEP_DOWN, &REVOKED, &DEMOTION, &NO_LEADER];
+    let is_plain = plain.iter().any(|words| words.is_match(phrase));
     match is_plain || (SUBJECT.is_match(phrase) && LOSS.is_match(phrase)) {
         _ if PROMOTION.is_match(phrase) => Rank::Unrelated,
         true if is_only_error(phrase) => Rank::Related,

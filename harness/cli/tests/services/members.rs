@@ -1,0 +1,83 @@
+//! Tests of members that elect among themselves. The programs are the examples of the causes.
+use crate::common::Bench;
+use crate::common::machines::sh;
+use std::fs;
+
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../report/examples");
+
+/// Copies an example with its plan. The definitions in `wrong` replace those of the program.
+fn example(name: &str, wrong: &str) -> Bench {
+    let bench = Bench::new();
+    let folder = bench.dir.path();
+    let program = fs::read_to_string(format!("{EXAMPLES}/{name}.py")).unwrap();
+    let (definitions, start) = program.rsplit_once("\n\n").unwrap();
+    fs::write(
+        folder.join(format!("{name}.py")),
+        format!("{definitions}\n{wrong}\n{start}"),
+    )
+    .unwrap();
+    fs::copy(format!("{EXAMPLES}/{name}.toml"), folder.join("plan.toml")).unwrap();
+    bench
+}
+
+fn plan_from_init(bench: &Bench, name: &str) -> String {
+    bench.run(&format!("init -- /usr/bin/python3 {name}.py")).exits(0);
+    fs::read_to_string(bench.dir.path().join("splitbrain.toml")).unwrap()
+}
+
+#[test]
+fn each_mistake_of_members_gets_its_cause() {
+    let causes = "no-rejoin resumes-leadership minority-elects term-not-stored no-quorum-check no-pre-vote";
+    let arguments = [env!("CARGO_BIN_EXE_splitbrain"), "--rows"].into_iter();
+    let arguments: Vec<_> = arguments.chain(causes.split(' ')).collect();
+    let out = sh(&format!("{EXAMPLES}/check.py"), &arguments);
+    assert!(out.contains("6 passed, 0 failed"), "{out}");
+}
+
+#[test]
+fn init_finds_the_quorum_and_the_term_of_raft() {
+    let plan = plan_from_init(&example("raft", ""), "raft");
+    assert!(
+        plan.contains("\nquorum = true") && plan.contains("(?P<epoch>"),
+        "{plan}"
+    );
+}
+
+#[test]
+fn two_leaders_by_broadcast_are_a_limit_until_the_plan_names_a_quorum() {
+    let bench = example("gossip", "def may_lead(live):\n    return True\n");
+    let plan = plan_from_init(&bench, "gossip");
+    assert!(plan.contains("\nquorum = false"), "{plan}");
+    let test = "test --scenario leader-is-isolated --seed 1";
+    let out = bench.run(test).exits(0).out;
+    assert!(out.contains("limit no-quorum"), "{out}");
+    let strict = plan.replace("quorum = false", "quorum = true");
+    fs::write(bench.dir.path().join("splitbrain.toml"), strict).unwrap();
+    bench.run(test).exits(1);
+}
+
+#[test]
+fn two_leaders_that_hear_each_other_are_a_violation_without_a_fault() {
+    let bench = example(
+        "gossip",
+        "def yields_to(peer):\n    return False\n\ndef decide(leads):\n    return True\n",
+    );
+    let out = bench
+        .run("run plan.toml --time-limit 40s --speed auto --seed 1")
+        .exits(1)
+        .out;
+    assert!(out.contains("reach each other, but both worked"), "{out}");
+}
+
+#[test]
+fn each_fate_catches_a_message_between_the_standbys() {
+    let bench = example("raft", "");
+    for fate in ["overtaken", "held", "lost"] {
+        let mut run = bench.command("run plan.toml --speed auto --seed 1 --scenario");
+        let trial = format!("steps/takeover/message-is-{fate}/message 1 of link 1");
+        crate::common::Ran::of(run.arg(trial).output().unwrap()).exits(0);
+        let verdicts = bench.verdicts("candidate");
+        let summary = crate::common::verdict(&verdicts, "steps")["summary"].to_string();
+        assert!(summary.contains("message 1"), "{fate}: {summary}");
+    }
+}
