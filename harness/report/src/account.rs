@@ -15,7 +15,7 @@ use crate::logs::{Level, LogLine, Logs, NEAR};
 use crate::related_faults::related_faults;
 use crate::text::truncate_text;
 use crate::timeline::{FaultSpan, Timeline};
-use splitbrain_core::{Anomaly, Body, Event, FaultKind, Guarantee, HostRole, Kind, Name, Nanos};
+use splitbrain_core::{Action, Anomaly, Body, Event, FaultKind, Guarantee, HostRole, Kind, Name, Nanos};
 use std::collections::BTreeSet;
 
 const MAX_STEPS: usize = 12;
@@ -269,9 +269,21 @@ impl<'a> Narrator<'a> {
 
     /// Tells the injection of a fault, the call that reached its point, and its healing if that came before `until`.
     fn fault_steps(&self, fault: &FaultSpan, until: Nanos, importance: Importance) -> Vec<Step> {
+        let end = fault.healed.unwrap_or(until).max(fault.active_since.unwrap_or(until));
+        let events = self.between(fault.requested_at, end);
+        let grace = events.iter().find_map(|event| match &event.body {
+            Body::Fault(step) if step.fault == fault.fault_number => match step.action {
+                Action::Terminate { grace, .. } => Some(grace),
+                _ => None,
+            },
+            _ => None,
+        });
         let tell = |event: &&Event| {
+            // A kill before the end of the grace period only cleans up after a program that has exited.
+            let is_in_grace = grace.is_some_and(|grace| event.time < fault.requested_at + grace);
             let text = match &event.body {
                 Body::Fault(step) if step.fault == fault.fault_number => phrases::injection(step),
+                Body::Heal(step) if is_in_grace && matches!(step.action, Action::Kill { .. }) => return None,
                 Body::Heal(step) if step.fault == fault.fault_number && event.time <= until => phrases::healing(step)?,
                 Body::Logged { host, line, .. }
                     if fault.kind == Some(FaultKind::Point) && fault.targets.contains(host) =>
@@ -282,8 +294,7 @@ impl<'a> Narrator<'a> {
             };
             Some(self.step(event, &text, importance))
         };
-        let end = fault.healed.unwrap_or(until).max(fault.active_since.unwrap_or(until));
-        self.between(fault.requested_at, end).iter().filter_map(tell).collect()
+        events.iter().filter_map(tell).collect()
     }
 
     /// Tells who led between `before` and `from`, what happened to the leaders until the end of the anomaly, and a

@@ -152,7 +152,7 @@ fn full_page(
     };
     let anomalies = findings.anomalies();
     let opening = findings.lead().map(|(_, account)| account.window);
-    let data = interactive::embedded_data_html(run.events, timeline, &anomalies, tables, &attachments.logs, opening);
+    let data = interactive::embedded_data_html(&findings, timeline, &anomalies, tables, &attachments.logs, opening);
     let costs = ClientTable::new(run, MAX_COSTS);
     let lead = html! {
         @let found = causes::of_run(run);

@@ -38,6 +38,7 @@ mod lasting;
 mod liveness;
 mod lost_contact;
 mod machine_state;
+mod members;
 pub(crate) mod model;
 mod observed;
 mod overlaps;
@@ -90,7 +91,11 @@ pub(super) fn header() -> Header {
             host("n3", HostRole::Member, true),
             host("storage", HostRole::Storage, false),
         ],
-        promises: Guarantee::families().map(promise).collect(),
+        // Only observed members have these two.
+        promises: Guarantee::families()
+            .filter(|guarantee| !matches!(guarantee, Guarantee::Convergence | Guarantee::Quorum))
+            .map(promise)
+            .collect(),
         belief_source: String::new(),
         versions: Default::default(),
     }

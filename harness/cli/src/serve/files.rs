@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use zip::write::{SimpleFileOptions, ZipWriter};
 
 /// Converts `relative` to a full path inside `store`. `store` must be a canonical path. A request may read only the
-/// output folders of runs and of the `matrix` command, and the page of the latest scorecard. Returns `None` for all other
-/// paths, for hidden files, for the disks of the hosts, and for paths through symbolic links. The exception is the link
-/// `latest`, if it leads to a run of the same plan.
+/// output folders of runs and of the `matrix` command, and the page of the latest scorecard. Returns `None` for all
+/// other paths, for hidden files, for the disks of the hosts, and for paths through symbolic links. The exception is
+/// the link `latest`, if it leads to a run of the same plan.
 pub(crate) fn resolve(store: &Path, relative: &str) -> Option<PathBuf> {
     let parts: Vec<_> = relative.split('/').collect();
     // The first part is the name of a plan, which may be `hosts`.

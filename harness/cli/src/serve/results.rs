@@ -58,8 +58,13 @@ impl<T: DeserializeOwned> Stored<T> {
     /// the last three parts of the path are used.
     pub(crate) fn url_of(&self, file: &Path) -> Option<String> {
         let relative = file.strip_prefix(file.ancestors().nth(3)?).ok()?;
-        let relative = relative.to_str().filter(|path| self.store.join(path).is_file())?;
-        Some(format!("/files/{}", encode(relative)))
+        if self.store.join(relative).is_file() {
+            return Some(format!("/files/{}", encode(relative.to_str()?)));
+        }
+        // The server can create a report from the history.
+        let run = relative.parent().filter(|_| relative.ends_with("report.html"))?;
+        run_store::find_history_file(&self.store.join(run)).ok()?;
+        Some(format!("/live?id={}", encode(run.to_str()?)))
     }
 }
 

@@ -29,6 +29,7 @@ mod observed;
 mod outside;
 mod ovsdb;
 mod pages;
+mod passed_around;
 mod points;
 mod protocol_libraries;
 mod rare_work;

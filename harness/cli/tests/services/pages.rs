@@ -1,7 +1,7 @@
 //! Opens the pages of real runs in Chromium: the report of a failure, the server, and a linearization.
 #[allow(dead_code)] // the tests of the report use the other functions
 #[path = "../../../report/tests/browser/chromium.rs"]
-mod chromium;
+pub mod chromium;
 
 use crate::common::Bench;
 use crate::common::server::Server;

@@ -1,15 +1,15 @@
 //! Creates the section about findings. A finding shows its account. Its evidence, the log lines near the evidence and
 //! its other anomalies are folded.
 use super::partitions::Partitions;
-use super::{interactive, log_lines, story};
-use crate::account::Account;
+use super::{log_lines, story};
+use crate::account::{Account, padded};
 use crate::findings::{Finding, NumberedAnomaly};
 use crate::related_faults::{describe_faults, related_faults};
 use crate::text::{format_count, format_time, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
 use crate::{Attachments, Run, verdict_text};
 use maud::{Markup, html};
-use splitbrain_core::{Anomaly, Event, Kind, Name, Process, Severity};
+use splitbrain_core::{Anomaly, Event, Kind, Name, Nanos, Process, Severity};
 
 const MAX_FAULTS: usize = 4;
 
@@ -36,6 +36,16 @@ impl<'a> Findings<'a> {
             .iter()
             .flat_map(|(finding, _)| finding.anomalies().copied())
             .collect()
+    }
+
+    /// Returns the window that shows an anomaly, in whole microseconds. If a finding begins with a late consequence,
+    /// such as the rows at the end of the run, the window shows the overlap behind it.
+    pub fn window_of(&self, n: &NumberedAnomaly) -> (Nanos, Nanos) {
+        let mut findings = self.told.iter().map(|(finding, _)| finding);
+        let own = findings.find(|finding| finding.first.anomaly_number == n.anomaly_number);
+        let subject = own.map_or(n.anomaly, Finding::subject);
+        let (from, to) = padded(subject.from, subject.to, self.timeline.end);
+        (Nanos::micros(from.0 / 1_000), Nanos::micros(to.0 / 1_000))
     }
 
     /// Shows the first finding at the top of the page.
@@ -118,7 +128,7 @@ impl<'a> Findings<'a> {
             self.timeline,
             MAX_FAULTS,
         );
-        let (from, to) = interactive::window_of(anomaly, run.events, self.timeline.end);
+        let (from, to) = self.window_of(n);
         let window = format!("#t={}-{}", from.as_secs_f64(), to.as_secs_f64());
         let selection = anomaly.evidence.last().map(|index| format!("&e={index}"));
         html! {

@@ -15,7 +15,8 @@ const WIDTH: f64 = 960.0;
 pub(super) const LEFT: f64 = 64.0;
 pub(super) const RIGHT: f64 = 948.0;
 
-/// Creates the section about availability and latency, if the run has operations or leaders. `with_failovers` adds the table of failover times.
+/// Creates the section about availability and latency, if the run has operations or leaders.
+/// `with_failovers` adds the table of failover times.
 pub fn charts_section(run: &Run, timeline: &Timeline, with_failovers: bool) -> Markup {
     let (ops, what) = operations_to_chart(timeline);
     let bins = OperationBins::from_operations(timeline, &ops);

@@ -1,4 +1,5 @@
 //! Creates the interactive timeline: the canvas, the controls, and the data for the script.
+use super::anomalies::Findings;
 use super::legend::legend;
 use super::svg::{Size, SvgTimeline, time_axis_ticks};
 use crate::columns::{CompressedTables, operations_per_interval};
@@ -10,9 +11,9 @@ use crate::timeline::{DetailLimit, HostTimeline, OPERATION_NAMES, Timeline};
 use crate::verdict_text;
 use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
+use splitbrain_core::Nanos;
 use splitbrain_core::belief::ReignEndReason;
 use splitbrain_core::fault::FaultKind;
-use splitbrain_core::{Anomaly, Event, Nanos};
 
 /// Number of bars in the overview of the run. Each bar shows the number of operations in one time interval.
 const BINS: usize = 600;
@@ -21,14 +22,6 @@ const BINS: usize = 600;
 pub struct EmbeddedTables {
     pub columns: CompressedTables,
     pub texts: CompressedTextTable,
-}
-
-/// Returns the window that shows an anomaly with the events that prove it, in whole microseconds.
-pub fn window_of(anomaly: &Anomaly, events: &[Event], end: Nanos) -> (Nanos, Nanos) {
-    let evidence = anomaly.evidence.iter().filter_map(|index| events.get(*index as usize));
-    let last = evidence.map(|event| event.time).fold(anomaly.to, Nanos::max);
-    let (from, to) = crate::account::padded(anomaly.from, last, end);
-    (Nanos::micros(from.0 / 1_000), Nanos::micros(to.0 / 1_000))
 }
 
 /// Creates the section with the interactive timeline. The buttons of the timeline are hidden until the script of the
@@ -95,7 +88,7 @@ fn whole(timeline: &Timeline) -> SvgTimeline<'_> {
 /// Creates the HTML elements that contain the data for the page's script. The timeline opens on the time window
 /// `opening`, or else on the whole run.
 pub fn embedded_data_html(
-    events: &[Event],
+    findings: &Findings,
     timeline: &Timeline,
     anomalies: &[NumberedAnomaly],
     tables: &EmbeddedTables,
@@ -133,7 +126,7 @@ pub fn embedded_data_html(
             "n": n.anomaly_number, "severity": verdict_text::severity_name(n.anomaly.severity),
                 "title": truncate_text(&n.anomaly.title, 200),
             "from": n.anomaly.from.0 / 1_000, "to": n.anomaly.to.0 / 1_000,
-            "window": <[Nanos; 2]>::from(window_of(n.anomaly, events, timeline.end)).map(|time| time.0 / 1_000),
+            "window": <[Nanos; 2]>::from(findings.window_of(n)).map(|time| time.0 / 1_000),
             "lanes": n.anomaly.hosts.iter().filter_map(|host| timeline.host_index(*host)).collect::<Vec<_>>(),
         })).collect::<Vec<_>>(),
         "density": operations_per_interval(timeline, BINS),

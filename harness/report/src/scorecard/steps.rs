@@ -131,11 +131,12 @@ impl StepGrid {
                 } }
                 tbody { @for (place, cells) in rows { tr {
                     td.own-line { code.long { (place) } }
-                    @for (name, cell) in columns.iter().zip(cells) { td data-label={ (name) " " } { @if let Some(trial) = cell {
-                        span class={ "badge " (trial.result.class()) } title=(truncate_text(&trial.summary, 400)) {
-                            (trial.result.name())
-                        }
-                    } } }
+                    @for (name, cell) in columns.iter().zip(cells) {
+                        td data-label={ (name) " " } { @if let Some(trial) = cell {
+                            @let summary = truncate_text(&trial.summary, 400);
+                            span class={ "badge " (trial.result.class()) } title=(summary) { (trial.result.name()) }
+                        } }
+                    }
                 } } }
             } } } }
         }

@@ -151,6 +151,111 @@ fn the_address_restores_window_filter_and_selection() {
     assert_eq!(browser.errors, [""; 0]);
 }
 
+/// Returns all that an address must restore.
+const VIEW: &str = "[...['window', 'count'].map((id) => document.getElementById(id).textContent),
+    ...['host', 'kind', 'outcome', 'q'].map((id) => document.getElementById(id).value),
+    document.getElementById('pinned').hidden || document.getElementById('pinned').textContent,
+    new URLSearchParams(location.hash.slice(1)).get('s')]";
+
+/// Waits until the page has saved its view. It does so 100 ms after the last change.
+fn settle(browser: &mut Chromium) {
+    browser.frame();
+    browser.eval("new Promise((done) => setTimeout(done, 150))");
+}
+
+#[test]
+fn a_link_restores_random_views() {
+    let mut browser = Chromium::start("random-views");
+    let made = made();
+    check(&mut browser, &page(&made, Nanos::secs(1), 0), operations(&made), 1280);
+    show_all(&mut browser);
+    let targets = [
+        "[data-do=in]",
+        "[data-do=out]",
+        "[data-do=left]",
+        "[data-do=right]",
+        "[data-do=next]",
+        ".row:nth-child(3)",
+        ".row:last-child",
+        "nav a:last-of-type",
+        "#first-anomaly > p a",
+        "#a2 .on-timeline",
+    ];
+    for view in 0..12 {
+        filter(&mut browser, json!({"kind": (["", "write", "observe"][view % 3])}));
+        for step in 0..6 {
+            let draw = splitbrain_core::seed::derive_seed(view as u64, &step.to_string());
+            let target = targets[draw as usize % targets.len()];
+            browser.eval(&format!("document.querySelector('{target}')?.click()"));
+            browser.frame();
+        }
+        settle(&mut browser);
+        let before = browser.eval(VIEW);
+        let link = browser.eval("location.href");
+        browser.follow("location = location.pathname + '?' + Math.random()");
+        browser.follow(&format!("location = {link}"));
+        browser.ready();
+        settle(&mut browser);
+        assert_eq!(browser.eval(VIEW), before, "{link}");
+    }
+    assert_eq!(browser.errors, [""; 0]);
+}
+
+#[test]
+fn the_keyboard_walks_through_the_anomalies_and_the_links_keep_the_view() {
+    let mut browser = Chromium::start("keyboard");
+    let made = made();
+    check(&mut browser, &page(&made, Nanos::secs(1), 0), operations(&made), 1280);
+    let press = |browser: &mut Chromium, key: &str| {
+        let text = if key == "Enter" { "\r" } else { "" };
+        browser.call(
+            "Input.dispatchKeyEvent",
+            json!({"type": "keyDown", "key": key, "text": text}),
+        );
+        shown(browser)[0].clone()
+    };
+    let follow = |browser: &mut Chromium, link: &str| {
+        browser.eval(&format!("document.querySelector('{link}').focus()"));
+        let window = press(browser, "Enter");
+        (window, browser.eval("document.activeElement.closest('[id]').id"))
+    };
+    assert_eq!(follow(&mut browser, "nav a").1, "lanes");
+    press(&mut browser, "0");
+    let mut forward: Vec<_> = (0..30).map(|_| press(&mut browser, "n")).collect();
+    forward.dedup();
+    let mut back: Vec<_> = (0..30).map(|_| press(&mut browser, "p")).collect();
+    back.dedup();
+    back.reverse();
+    assert!(forward.len() > 1, "{forward:?}");
+    assert_eq!(back, forward[..forward.len() - 1]);
+    let first = forward[0].clone();
+    assert_eq!(
+        follow(&mut browser, "nav a:last-of-type"),
+        (first.clone(), json!("plan"))
+    );
+    assert_eq!(follow(&mut browser, "#first-anomaly > p a"), (first, json!("a1")));
+    assert_eq!(follow(&mut browser, "#a1 .on-timeline").1, "lanes");
+}
+
+#[test]
+fn the_report_of_an_active_run_reloads_with_its_view() {
+    let mut browser = Chromium::start("live");
+    let made = made();
+    let run = run_of(&made, 0);
+    let mut attachments = Attachments::new(&run);
+    attachments.is_live = true;
+    browser.open(&render_html_report(&run, &attachments));
+    browser.ready();
+    browser.follow("document.querySelector('[data-do=in]').click()");
+    browser.ready();
+    let hash = browser.eval("location.hash");
+    assert!(hash.as_str().unwrap().starts_with("#t="), "{hash}");
+    assert_eq!(
+        browser.eval("document.querySelector('h1 .word').textContent"),
+        "Running"
+    );
+}
+
 /// Prints the times. They depend on the machine, so the test has no limits for them.
 #[test]
 #[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]

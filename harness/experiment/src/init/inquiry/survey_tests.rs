@@ -67,7 +67,7 @@ fn only_a_line_that_moves_is_confirmed() {
     entries.extend([(3, "c1"), (4, "c1"), (5, "c1"), (13, "c3")].map(|(at, host)| (at, host, line("sent job 17"))));
     let survey = survey(entries);
     assert_eq!(clues(&survey).len(), 3);
-    let expected = [r"elected = 'elected in term (?P<epoch>\d+)'", "work = 'sent job'"];
+    let expected = ["elected = 'elected in term'", "work = 'sent job'"];
     assert_eq!(confirmed(&survey), expected.map(table));
 }
 
