@@ -17,6 +17,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 const MAX_CONCURRENT_REQUESTS: usize = 8;
 /// Option of a network that gives the machine no address on the bridge, so containers cannot connect to its services.
 pub(super) const INHIBIT_IPV4: &str = "com.docker.network.bridge.inhibit_ipv4";
+const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 
 /// Docker engine, image and network of a run's containers. Dropping this value removes all containers and networks of
 /// the run.
@@ -36,6 +37,8 @@ pub(super) struct Cluster {
     pub is_unprivileged: bool,
     /// Whether the agents get a pacer.
     pub skips_time: bool,
+    /// Whether the network may be one of [`create_broadcast_network`].
+    pub has_broadcasts: bool,
     /// Hosts whose agent captures packets.
     pub tapped: Vec<Name>,
     /// Further names of hosts.
@@ -68,7 +71,13 @@ impl Cluster {
             .chain(&config.settings.mounts)
             .map(|text| Mount::parse(text))
             .collect::<Result<_>>()?;
-        let network = create_network(&engine, &name, &labels)?;
+        let for_broadcasts = config
+            .has_broadcasts
+            .then(|| create_broadcast_network(&engine, &name, &labels));
+        let network = match for_broadcasts.transpose()?.flatten() {
+            Some(network) => network,
+            None => create_network(&engine, &name, &labels)?,
+        };
         warn_if_machine_is_reachable(&engine, &network);
         let (sender, receiver) = sync_channel(MAX_CONCURRENT_REQUESTS);
         let mut cluster = Cluster {
@@ -83,6 +92,7 @@ impl Cluster {
             isolation: config.settings.isolation,
             is_unprivileged: config.settings.unprivileged,
             skips_time: config.skips_time,
+            has_broadcasts: config.has_broadcasts,
             tapped: tapped.to_vec(),
             aliases: aliases.to_vec(),
             archive: PerProgramCache::default(),
@@ -148,10 +158,40 @@ fn create_network(engine: &Engine, name: &str, labels: &HashMap<String, String>)
     created.with_context(|| format!("failed to create the network {name}"))
 }
 
-/// Warns if the machine may have an address in the network. Podman 4.3 and 5.8 drop the option without an error.
+/// Creates a network that carries broadcasts and multicasts, which docker's firewall drops in an internal one. It has
+/// no way out because its gateway has no address. Returns `None` if the engine does not confirm this.
+fn create_broadcast_network(engine: &Engine, name: &str, labels: &HashMap<String, String>) -> Result<Option<String>> {
+    let options = [(INHIBIT_IPV4, "true"), (MASQUERADE, "false")];
+    let spec = NetworkCreateRequest {
+        name: name.to_string(),
+        driver: Some("bridge".into()),
+        enable_ipv6: Some(false),
+        options: Some(options.map(|(key, value)| (key.into(), value.into())).into()),
+        labels: Some(labels.clone()),
+        ..Default::default()
+    };
+    // If the reason is not the option, the internal network fails too, and reports it.
+    let Ok(network) = engine.request(async |docker| Ok(docker.create_network(spec).await?.id)) else {
+        return Ok(None);
+    };
+    if lacks_gateway(engine, &network).unwrap_or(false) {
+        return Ok(Some(network));
+    }
+    let removed = engine.request(async |docker| Ok(docker.remove_network(&network).await?));
+    removed
+        .map(|()| None)
+        .with_context(|| format!("failed to remove the network {name}"))
+}
+
+/// Podman 4.3 and 5.8 drop the option without an error.
+fn lacks_gateway(engine: &Engine, network: &str) -> Result<bool> {
+    let options = engine.request(async |docker| Ok(docker.inspect_network(network, None).await?.options))?;
+    Ok(options.unwrap_or_default().contains_key(INHIBIT_IPV4))
+}
+
+/// Warns if the machine may have an address in the network.
 fn warn_if_machine_is_reachable(engine: &Engine, network: &str) {
-    let options = engine.request(async |docker| Ok(docker.inspect_network(network, None).await?.options));
-    if options.is_ok_and(|options| !options.unwrap_or_default().contains_key(INHIBIT_IPV4)) {
+    if lacks_gateway(engine, network).is_ok_and(|is_absent| !is_absent) {
         splitbrain_host::stderr_note!(
             "this engine does not support the network option {INHIBIT_IPV4}, so the containers may be able to connect \
              to services of its machine"

@@ -118,6 +118,10 @@ impl Container {
             }),
             ..Default::default()
         };
+        if self.cluster.has_broadcasts {
+            // Outside an internal network, the engine would pass unknown names on to the resolver of its machine.
+            config.dns = Some(vec!["127.0.0.1".into()]);
+        }
         if self.cluster.tapped.contains(&self.host) {
             config.cap_add.get_or_insert_default().push("NET_RAW".into());
         }
