@@ -54,10 +54,6 @@ def anchor(library: Library) -> str:
     return f"[{library.about['name']}](#{''.join(c for c in title if c.isalnum() or c in '-_')})"
 
 
-def cause_link(name: str) -> str:
-    return f"[`{name}`](../reference/causes.md#{name})"
-
-
 def link(label: str, target: str) -> str:
     """A target is a URL, or a path from the root of the project."""
     if "://" not in target:
@@ -120,7 +116,7 @@ def by_cause(libraries: list[Library]) -> str:
         for cause in card(library)["causes"]:
             found.setdefault(cause["name"], []).append(anchor(library))
     ordered = sorted(found.items(), key=lambda item: (-len(item[1]), item[0]))
-    rows = [[cause_link(name), str(len(names)), ", ".join(names)] for name, names in ordered]
+    rows = [[f"`{name}`", str(len(names)), ", ".join(names)] for name, names in ordered]
     return table(["cause", "count", "libraries"], rows)
 
 
@@ -158,7 +154,7 @@ def section(library: Library) -> str:
     if about["setting"]:
         text += f" What helps: {about['setting'].rstrip('.')}."
     items: dict[str, list[str]] = {}
-    subjects = [(it["name"], f"{cause_link(it['name'])} in {listed(it['rows'])}") for it in card(library)["causes"]]
+    subjects = [(it["name"], f"`{it['name']}` in {listed(it['rows'])}") for it in card(library)["causes"]]
     advice = {it["name"] for it in card(library)["causes"] if it["kind"] == "advice"}
     rows = without_cause(library) + card(library)["rows"].get("unknown", [])
     optional = advice | set(card(library)["rows"].get("unknown", []))

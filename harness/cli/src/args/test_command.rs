@@ -45,7 +45,7 @@ pub(super) fn arrange_flag(arg: Arg) -> Arg {
 
 #[derive(Debug, Args)]
 pub struct TestArgs {
-    /// Scenarios to run, comma separated, see `list scenarios` [default: all]
+    /// Scenarios to run, comma separated, see `list scenarios` [default: all that apply to the plan]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub scenario: Option<Vec<String>>,
     /// Repeat the scenarios that failed or had a hazard in the latest scorecard, often enough to trust a fix

@@ -122,7 +122,7 @@ impl Requirements {
 }
 
 /// Returns the programs and files that `system` needs with its default settings.
-pub fn programs(system: &dyn System) -> Vec<ProgramRequirement> {
+fn programs(system: &dyn System) -> Vec<ProgramRequirement> {
     let programs = system
         .requirements(&Plan::new(system.manifest().name, Environment::Local))
         .programs;
@@ -187,7 +187,7 @@ fn compact(rows: Vec<Vec<String>>) -> String {
 }
 
 /// Returns the promises of `system` with its default settings.
-pub fn promises(system: &dyn System) -> Vec<Promise> {
+fn promises(system: &dyn System) -> Vec<Promise> {
     let plan = Plan::new(system.manifest().name, Environment::Local);
     system.promises_of_versions(&plan, &Default::default())
 }
@@ -200,7 +200,7 @@ fn problem(system: &dyn System) -> Option<String> {
 }
 
 /// Returns the guarantee with its time bound, the condition, and the source of a promise.
-pub fn promise_row(p: Promise) -> Vec<String> {
+fn promise_row(p: Promise) -> Vec<String> {
     let bound = p
         .time_bound
         .map_or(String::new(), |bound| format!(" within {}", format_exact(bound)));
@@ -296,7 +296,7 @@ fn details(system: &dyn System, requirements: &Requirements) -> String {
 }
 
 /// Returns the names of the workloads that `system` supports.
-pub fn workloads(system: &dyn System) -> Vec<&'static str> {
+fn workloads(system: &dyn System) -> Vec<&'static str> {
     let operations = system.manifest().operations;
     let supported = |w: &Workload| w.required_operations().iter().all(|op| operations.contains(op));
     Workload::ALL

@@ -1,13 +1,11 @@
 //! Generates the parts of the reference that come from registries, and the track record. The test fails if a page is
 //! stale. With `UPDATE=1`, it rewrites the pages.
 use crate::args::{Args, ListTopic};
-use crate::list::{self, systems};
+use crate::list;
 use clap::{Arg, Command, CommandFactory};
 use splitbrain_core::fault::{PartitionShape, Target};
 use splitbrain_experiment::Scenarios;
 use splitbrain_experiment::corpus::{Corpus, Entry, EntryKind, Version};
-use splitbrain_frame::System;
-use splitbrain_frame::bounds::options_of;
 use splitbrain_systems::all_systems;
 use std::collections::BTreeMap;
 
@@ -24,7 +22,6 @@ fn generated_pages_are_current() {
         ("promises", promises()),
         ("scenarios", scenarios()),
         ("systems", overview_of_systems()),
-        ("system-details", details_of_systems()),
         ("../results/track-record", track_record()),
     ];
     let read = |file: &str| std::fs::read_to_string(in_crate(file)).unwrap();
@@ -117,40 +114,12 @@ fn overview_of_systems() -> String {
     let rows = all_systems().into_iter().map(|system| {
         let manifest = system.manifest();
         vec![
-            format!("[`{0}`](system-details.md#{0})", manifest.name),
+            format!("`{}`", manifest.name),
             manifest.description.to_string(),
             manifest.token_source.to_string(),
         ]
     });
     table(&["system", "what it is", "fencing token"], rows)
-}
-
-fn details_of_systems() -> String {
-    let systems = all_systems();
-    let links = systems.iter().map(|s| format!("[`{0}`](#{0})", s.manifest().name));
-    let sections: String = systems.iter().map(|system| details(system.as_ref())).collect();
-    format!("{}\n\n{sections}", links.collect::<Vec<_>>().join(",\n"))
-}
-
-fn details(system: &dyn System) -> String {
-    let manifest = system.manifest();
-    let mut text = format!(
-        "## {}\n\n- What it is: {}\n- Source of the leadership: {}\n- Workloads: {}\n",
-        manifest.name,
-        escape(manifest.description),
-        escape(manifest.belief_source),
-        code_list(systems::workloads(system)),
-    );
-    for program in systems::programs(system) {
-        let line = format!("- To install: {}\n", escape(&program.remedy));
-        if !text.contains(&line) {
-            text += &line;
-        }
-    }
-    let promises = systems::promises(system).into_iter().map(systems::promise_row);
-    let options = options_of(system).into_iter();
-    let options = options.map(|(name, what)| vec![format!("`{name}`"), what.to_string()]);
-    text + "\n" + &table(&["guarantee", "promised", "source"], promises) + &table(&["option", "description"], options)
 }
 
 fn track_record() -> String {

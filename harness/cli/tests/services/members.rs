@@ -76,8 +76,10 @@ fn each_fate_catches_a_message_between_the_standbys() {
         let mut run = bench.command("run plan.toml --speed auto --seed 1 --scenario");
         let trial = format!("steps/takeover/message-is-{fate}/message 1 of link 1");
         crate::common::Ran::of(run.arg(trial).output().unwrap()).exits(0);
-        let verdicts = bench.verdicts("candidate");
-        let summary = crate::common::verdict(&verdicts, "steps")["summary"].to_string();
-        assert!(summary.contains("message 1"), "{fate}: {summary}");
+        let events = serde_json::to_string(&bench.history("candidate").events).unwrap();
+        assert!(
+            events.contains("a datagram ") && events.contains(&format!(" was {fate}")),
+            "{fate}"
+        );
     }
 }

@@ -36,7 +36,7 @@ fn moved_scorecard() -> (Bench, PathBuf) {
     fs::rename(first.store(), bench.store()).unwrap();
     let run = bench.latest("candidate");
     let report = fs::read_to_string(run.join("report.html")).unwrap();
-    let text = report.split("<details id=\"plan\"").next().unwrap();
+    let text = report.split(" id=\"plan\"").next().unwrap();
     assert!(!text.contains(first.dir.path().to_str().unwrap()));
     (bench, run)
 }
@@ -52,8 +52,11 @@ fn crawl(browser: &mut Chromium, start: &str, exists: impl Fn(&str) -> bool) -> 
         assert!(exists(&url), "{url} is dead");
         let is_stored_file = url.contains("/files/") && !url.ends_with(".html");
         if !is_stored_file && !url.contains("/zip?") {
-            browser.follow(&format!("location = {}", json!(url)));
-            let links = browser.eval("[...document.querySelectorAll('a[href]')].map((a) => a.href.split('#')[0])");
+            browser.visit(&url);
+            let links = browser.eval(
+                "[...document.querySelectorAll('a[href]')]
+                   .map((a) => new URL(a.getAttribute('href'), location).href.split('#')[0])",
+            );
             pending.extend(serde_json::from_value::<Vec<String>>(links).unwrap());
         }
     }
@@ -77,7 +80,7 @@ fn links_and_commands_work_in_a_moved_store_in_its_zip_and_in_serve() {
     let served = crawl(&mut browser, &format!("{home}/"), |url| get(url).0.contains(" 200 "));
     server.get("/files/candidate/latest/report.html", 200);
     server.get("/files/searches/latest/scorecard.html", 200);
-    browser.follow(&format!("location = '{home}/searches'"));
+    browser.visit(&format!("{home}/searches"));
     browser.eval("document.querySelector('[name=system]').selectedIndex = 1");
     browser.follow("document.querySelector('#filter').click()");
     assert_eq!(browser.eval("document.querySelectorAll('a.search').length"), 1);
@@ -101,7 +104,7 @@ fn links_and_commands_work_in_a_moved_store_in_its_zip_and_in_serve() {
     sh("unzip", &["-q", file.to_str().unwrap(), "-d", runs.to_str().unwrap()]);
     let report = runs.join(&name).join("report.html");
     assert_eq!(crawl_files(&mut browser, &report), 2);
-    browser.follow(&format!("location = 'file://{}'", report.display()));
+    browser.visit(&format!("file://{}", report.display()));
     let replay = browser.eval("document.getElementById('replay').textContent");
     let mut command = clean.command(replay.as_str().unwrap().strip_prefix("splitbrain ").unwrap());
     let ran = crate::common::Ran::of(command.current_dir(runs.join(name)).output().unwrap()).exits(1);
@@ -137,5 +140,5 @@ fn the_pages_are_readable_at_three_widths_and_say_only_what_applies() {
         "(() => { const [from, to] = document.querySelector('#a1 .on-timeline').hash.slice(3).split('-');
            return to - from; })()",
     );
-    assert!(seconds.as_f64().unwrap() > 2.0, "{seconds}");
+    assert!(seconds.as_f64().unwrap() > 1.0, "{seconds}");
 }

@@ -145,7 +145,7 @@ impl Cause {
     }
 
     /// Formats the explanation as Markdown, below a heading with `level` marks.
-    fn page(&self, level: usize) -> String {
+    fn page(&self) -> String {
         let terms = Terms {
             lease: EXAMPLE_LEASE,
             ..Terms::default()
@@ -158,7 +158,6 @@ impl Cause {
             source,
             ..
         } = self;
-        let marks = "#".repeat(level);
         let remedy = terms.fill(&self.remedy, None);
         let (kind, before, after) = match self.kind {
             CauseKind::Limit => (" This is a limit, and not a bug.", "Unprotected", "Protected"),
@@ -168,10 +167,7 @@ impl Cause {
             true => "Remedy:".into(),
             false => terms.fill("Remedy, for a lease of {lease}:", None),
         };
-        let mut page = format!(
-            "{marks} {name}\n\n{title}.{kind} {}\n\n{lead} {remedy}\n\n",
-            self.explanation
-        );
+        let mut page = format!("# {name}\n\n{title}.{kind} {}\n\n{lead} {remedy}\n\n", self.explanation);
         for (library, advice) in &self.settings {
             let source = &CATALOGUE.libraries[library].source;
             page += &format!("- [{library}]({source}): {}\n", terms.fill(advice, None));
@@ -205,25 +201,12 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 
 /// Returns the page of one cause as Markdown.
 pub fn page(name: &str) -> Option<String> {
-    Some(CATALOGUE.causes.iter().find(|cause| cause.name == name)?.page(1))
+    Some(CATALOGUE.causes.iter().find(|cause| cause.name == name)?.page())
 }
 
-/// Returns the list of all causes, and their pages, as Markdown.
+/// Returns the list of all causes as Markdown.
 pub fn reference() -> String {
-    let row = |cause: &Cause| {
-        format!(
-            "| [`{0}`](#{0}) | {1} | {2} |\n",
-            cause.name,
-            cause.kind.label(),
-            cause.title
-        )
-    };
+    let row = |cause: &Cause| format!("| `{}` | {} | {} |\n", cause.name, cause.kind.label(), cause.title);
     let rows: String = CATALOGUE.causes.iter().map(row).collect();
-    let pages = CATALOGUE
-        .causes
-        .iter()
-        .map(|cause| cause.page(3))
-        .collect::<Vec<_>>()
-        .join("\n");
-    format!("| name | kind | meaning |\n|---|---|---|\n{rows}\n{pages}")
+    format!("| name | kind | meaning |\n|---|---|---|\n{rows}")
 }

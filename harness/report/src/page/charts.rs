@@ -109,15 +109,17 @@ pub fn failover_table(run: &Run, timeline: &Timeline) -> Markup {
     html! {
         @if !table.rows.is_empty() {
             div.scroll tabindex="0" role="group" aria-label="Failovers by kind of fault" {
-                table #failovers {
+                table #failovers.stack {
                     thead { tr {
                         th scope="col" { "fault that disabled the leader" }
                         th scope="col" { "failovers" }
                         @for name in table.times { th scope="col" { (name) } }
                     } }
                     tbody { @for row in &table.rows { tr {
-                        td { (row[0]) }
-                        @for cell in &row[1..] { td.n { (cell) } }
+                        td.own-line { (row[0]) }
+                        @for (cell, name) in row[1..].iter().zip(["failovers"].iter().chain(table.times)) {
+                            td.n data-label={ (name) " " } { (cell) }
+                        }
                     } } }
                 }
             }

@@ -130,8 +130,13 @@ impl Chromium {
     pub fn open(&mut self, html: &str) {
         let path = self.dir.join("report.html");
         std::fs::write(&path, html).unwrap();
+        self.visit(&format!("file://{}", path.display()));
+    }
+
+    /// Opens an address, and waits for the `load` event of its page.
+    pub fn visit(&mut self, url: &str) {
         self.loaded = false;
-        self.call("Page.navigate", json!({"url": format!("file://{}", path.display())}));
+        self.call("Page.navigate", json!({"url": url}));
         self.await_load();
     }
 
