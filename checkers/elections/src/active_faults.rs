@@ -2,6 +2,8 @@
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::{FaultStep, Position};
 use splitbrain_core::fault_periods::FaultPeriods;
+use splitbrain_core::impairment::Impairment;
+use splitbrain_core::messages::MessageFate;
 use splitbrain_core::{Action, Body, Event, HostSpec, Kind, Link, Name};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,6 +110,12 @@ impl ActiveFaults {
                 Action::Block { links } | Action::Shape { links, .. } => {
                     links_between(a, b).iter().any(|link| links.contains(link))
                 }
+                Action::Impair { hosts, impairment, .. } if action.cut_links().is_none() => match &**impairment {
+                    Impairment::Message(message) if message.fate != MessageFate::Lost => hosts
+                        .iter()
+                        .any(|host| [(a, b), (b, a)].contains(&(*host, message.peer))),
+                    _ => false,
+                },
                 other => other
                     .cut_links()
                     .is_some_and(|links| links_between(a, b).iter().any(|link| links.contains(link))),

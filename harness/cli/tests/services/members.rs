@@ -70,6 +70,22 @@ fn two_leaders_that_hear_each_other_are_a_violation_without_a_fault() {
 }
 
 #[test]
+fn no_takeover_is_due_while_the_link_of_the_only_majority_is_held() {
+    let bench = example("raft", "");
+    let plan = fs::read_to_string(bench.dir.path().join("plan.toml")).unwrap();
+    let script = "[[script]]\nat = '1s'\nlasting = '40s'\nfault = 'request-is-late'\nstep = 'message 1 of link 1'\n\
+                  long = true\ntarget = 'standbys'\n[[script]]\nat = '1s'\nlasting = '60s'\nfault = 'kill'\ntarget = 'leader'";
+    fs::write(
+        bench.dir.path().join("plan.toml"),
+        format!("await-takeover = true\n{plan}\n{script}"),
+    )
+    .unwrap();
+    bench
+        .run("run plan.toml --speed auto --time-limit 70s --fail-on hazard --seed 1")
+        .exits(0);
+}
+
+#[test]
 fn each_fate_catches_a_message_between_the_standbys() {
     let bench = example("raft", "");
     for fate in ["overtaken", "held", "lost"] {

@@ -74,7 +74,10 @@ pub(super) fn pattern_with_epoch(signal: &Signal, view: View) -> Option<String> 
             .find_map(|(label, pattern)| {
                 let name = label.trim_end_matches(|c: char| !c.is_alphabetic());
                 let epochs = epochs(&pattern, signal, &reigns, view).filter(|_| !words::names_position(name))?;
-                (words::names_epoch(name) || is_agreed(label, &epochs, &reigns, view)).then_some(pattern)
+                let is_epoch = words::names_epoch(name) || is_agreed(label, &epochs, &reigns, view);
+                // A count that has a 0 can begin at -1, and that election must match too.
+                let is_optional = epochs[0] == 0 && pattern.ends_with(r"\d+)");
+                is_epoch.then(|| pattern + if is_optional { "?" } else { "" })
             })
     })
 }

@@ -220,11 +220,14 @@ fn with_step_down_of_leader(signal: &Signal, view: View, episode: &Episode) -> S
     // The best line can name one of several reasons. The new role is logged for each of them.
     let is_role =
         |line: &&StepDown| line.time.0.abs_diff(best.time.0) < SAME_MOMENT.0 && words::names_follower(&line.pattern);
+    let role = lines.iter().find(is_role).map(|line| line.pattern.clone());
+    // Which role follows depends on whether the leader has heard of a successor.
+    let other = role.as_deref().and_then(words::with_other_role);
+    let other = other.filter(|pattern| !timeline.matches(pattern).is_empty());
     let signal = signal.with_deposed(without_reason(&best.pattern));
-    match lines.iter().find(is_role) {
-        Some(role) => signal.with_deposed(&role.pattern),
-        None => signal,
-    }
+    role.into_iter()
+        .chain(other)
+        .fold(signal, |signal, line| signal.with_deposed(&line))
 }
 
 /// The next step-down can have another reason.

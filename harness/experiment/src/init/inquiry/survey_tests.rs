@@ -76,6 +76,11 @@ fn a_step_down_is_a_flag_a_counterpart_or_the_line_of_a_standby() {
     for (elected, lines, expected) in [
         (
             "won",
+            ["beats inconsistLeader=false", "role is now CANDIDATE"],
+            Some("role is now CANDIDATE"),
+        ),
+        (
+            "won",
             ["pool is idle", "change 7 is_leader=false"],
             Some("is_leader=false"),
         ),

@@ -43,7 +43,7 @@ static NOT_YET: LazyLock<Regex> = LazyLock::new(|| {
 static LOSS: LazyLock<Regex> = LazyLock::new(|| {
     words(concat!(
         r"\blost\b|\blos(e|ing|s)\b|no longer|\bnot\b|revoked|relinquish|releas|expired|stopped",
-        r"|giv\w+ up|gave up|unlock|leader stop|(lead\w*|master|primary)\W{1,4}false\b",
+        r"|giv\w+ up|gave up|unlock|leader stop|\b(is|am|has)?(lead\w*|master|primary)\W{1,4}false\b",
     ))
 });
 static STEP_DOWN: LazyLock<Regex> = LazyLock::new(|| words(r"step\w*[ _-]?down|deposed|demot|resign|abdicat"));
@@ -67,6 +67,8 @@ static QUEUED: LazyLock<Regex> = LazyLock::new(|| words(r"\b(deferr|enqueu|queue
 static SKIPPED: LazyLock<Regex> = LazyLock::new(|| words(r"skip|already|another|other|\bdue\b|check|poll"));
 static NO_LEADER: LazyLock<Regex> = LazyLock::new(|| words(r"no (?:\w+ )?leader"));
 static FOLLOWER: LazyLock<Regex> = LazyLock::new(|| words(r"follower|standby|secondary|passive|backup"));
+/// The role between two others in Raft. Programs with a lock use the word for each replica.
+static CANDIDATE: LazyLock<Regex> = LazyLock::new(|| words(r"\b(role|state|became|now)\b.*\bcandidate\b"));
 /// What a replica does about a lock that it lacks.
 static WAITING: LazyLock<Regex> =
     LazyLock::new(|| words(r"wait\w* (for|to)|another|held by|campaigning|(try|attempt)\w* to (acquire|gain|obtain)"));
@@ -123,14 +125,26 @@ pub fn rank_step_down(phrase: &str) -> Rank {
         _ if PROMOTION.is_match(phrase) => Rank::Unrelated,
         true if is_only_error(phrase) => Rank::Related,
         true => Rank::Stated,
-        false if FOLLOWER.is_match(phrase) || is_waiting(phrase) || SESSION_END.is_match(phrase) => Rank::Related,
+        false if names_follower(phrase) || is_waiting(phrase) || SESSION_END.is_match(phrase) => Rank::Related,
         false => Rank::Unrelated,
     }
 }
 
 /// Returns `true` if `phrase` has the role of a replica that does not lead.
 pub fn names_follower(phrase: &str) -> bool {
-    FOLLOWER.is_match(&separated(phrase))
+    let phrase = &*separated(phrase);
+    FOLLOWER.is_match(phrase) || CANDIDATE.is_match(phrase)
+}
+
+/// Exchanges the roles of a candidate and of a follower in `pattern`. Returns `None` if it has neither.
+pub fn with_other_role(pattern: &str) -> Option<String> {
+    let pairs = [
+        ("candidate", "follower"),
+        ("Candidate", "Follower"),
+        ("CANDIDATE", "FOLLOWER"),
+    ];
+    let mut roles = pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]);
+    roles.find_map(|(old, new)| pattern.contains(old).then(|| pattern.replace(old, new)))
 }
 
 /// Returns the words with which a line reports a lost connection.
