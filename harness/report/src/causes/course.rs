@@ -10,7 +10,9 @@ use splitbrain_core::fault_periods::FaultPeriods;
 use splitbrain_core::impairment::{ConnectionMode, Impairment};
 use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::steps::StepEvent;
-use splitbrain_core::{Action, Anomaly, Body, Event, Guarantee, HostRole, Link, Name, Nanos, Plan, Skew, SkewedClocks};
+use splitbrain_core::{
+    Action, Anomaly, Body, Epoch, Event, Guarantee, HostRole, Link, Name, Nanos, Plan, Skew, SkewedClocks,
+};
 use std::collections::BTreeMap;
 
 /// Time by which an event can be late on a busy machine.
@@ -18,6 +20,7 @@ pub(super) const SLACK: Nanos = Nanos::millis(500);
 
 pub(super) struct Reign {
     pub host: Name,
+    pub epoch: Epoch,
     pub from: Nanos,
     /// Last time at which the host certainly led.
     pub until: Nanos,
@@ -173,6 +176,7 @@ impl<'a> Course<'a> {
             let last_write = writes.rfind(|at| shape.follows_writes() && *at <= until);
             course.reigns.push(Reign {
                 host: reign.host,
+                epoch: reign.claim.epoch,
                 from: reign.first_evidence.time,
                 until: last_write.map_or(until, |at| at.max(reign.first_evidence.time)),
                 gave_up: reign.end.as_ref().filter(is_own).map(|(at, _)| at.time),
@@ -186,7 +190,7 @@ impl<'a> Course<'a> {
     }
 
     /// Returns `reign` as it ends with the last work before the next election or start of its host.
-    fn by_work(&self, &Reign { host, from, .. }: &Reign) -> Reign {
+    fn by_work(&self, &Reign { host, epoch, from, .. }: &Reign) -> Reign {
         let elections = self.reigns.iter().map(|reign| (reign.host, reign.from));
         let beginnings = elections.chain(self.starts.iter().copied());
         let next = beginnings
@@ -199,6 +203,7 @@ impl<'a> Course<'a> {
         let is_own = until + self.share(50) < next && !self.hits(host, until, until + self.share(50)).iter().any(ends);
         Reign {
             host,
+            epoch,
             from,
             until,
             gave_up: is_own.then_some(until),

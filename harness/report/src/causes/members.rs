@@ -47,7 +47,9 @@ fn is_resumed(course: &Course, reign: &Reign) -> bool {
         .reigns
         .iter()
         .filter(|own| own.host == reign.host && own.from < reign.from);
-    let has_died = |previous: &Reign| previous.from < started && previous.gave_up.is_none();
+    // A new epoch shows an election.
+    let has_died =
+        |previous: &Reign| previous.from < started && previous.gave_up.is_none() && previous.epoch == reign.epoch;
     reign.from - started < course.notice() && earlier.next_back().is_some_and(has_died)
 }
 

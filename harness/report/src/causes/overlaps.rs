@@ -6,7 +6,7 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Reign, SLACK};
 use super::grants;
 use super::sequence::has_race_before;
-use splitbrain_core::{Action, Anomaly, Guarantee, Name, Nanos, Severity};
+use splitbrain_core::{Action, Anomaly, Epoch, Guarantee, Name, Nanos, Severity};
 
 /// Fewest work lines after a step-down that show more than the end of one unit of work.
 const LATE_LINES: usize = 2;
@@ -80,6 +80,7 @@ fn unelected_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue
     let until = times.next_back()?;
     let work = Reign {
         host,
+        epoch: Epoch::NONE,
         from,
         until,
         gave_up: None,

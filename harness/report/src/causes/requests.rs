@@ -5,7 +5,7 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Reign, SLACK};
 use super::grants;
 use splitbrain_core::writes::{WriteEvent, WriteOutcome};
-use splitbrain_core::{Action, Anomaly, Name, Nanos, Severity};
+use splitbrain_core::{Action, Anomaly, Epoch, Name, Nanos, Severity};
 
 /// Returns a clue if `host` has acted shortly after a pause or after the loss of its lock, and then stopped.
 fn brief(course: &Course, host: Name, other: Name, (from, to): (Nanos, Nanos)) -> Option<Clue> {
@@ -107,6 +107,7 @@ pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         let first = course.work.get(&host).into_iter().flatten().find(|at| **at >= started);
         Reign {
             host,
+            epoch: Epoch::NONE,
             from: first.copied().unwrap_or(anomaly.from),
             until: anomaly.to,
             gave_up: None,
