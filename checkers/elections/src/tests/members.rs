@@ -2,7 +2,7 @@
 use super::{hazard, header, promise, verdict};
 use splitbrain_core::{Guarantee, Header, Nanos, Promise, Validity};
 
-fn members() -> Header {
+pub(super) fn members() -> Header {
     let mut header = header();
     header.promises.retain(|known| known.guarantee != Guarantee::Stability);
     header.promises.push(promise(Guarantee::Quorum));

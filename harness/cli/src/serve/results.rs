@@ -29,6 +29,7 @@ impl<T: DeserializeOwned> Stored<T> {
     /// Returns the result in `folder` whose file has the name `id`.
     pub(crate) fn find(store: &Path, folder: &str, id: &str) -> Option<Stored<T>> {
         Stored::read(
+            store,
             files_in(store, folder)
                 .iter()
                 .find(|path| path.file_name() == Some(id.as_ref()))?,
@@ -42,14 +43,14 @@ impl<T: DeserializeOwned> Stored<T> {
         files_in(store, folder)
             .into_iter()
             .filter(is_recent)
-            .filter_map(|path| Stored::read(&path))
+            .filter_map(move |path| Stored::read(store, &path))
     }
 
-    fn read(path: &Path) -> Option<Stored<T>> {
+    fn read(store: &Path, path: &Path) -> Option<Stored<T>> {
         Some(Stored {
             started: run_store::start_time(path)?,
             id: path.file_name()?.to_str()?.to_string(),
-            store: path.ancestors().nth(2)?.into(),
+            store: store.into(),
             result: read_json(path)?,
         })
     }

@@ -74,7 +74,8 @@ fn no_takeover_is_due_while_the_link_of_the_only_majority_is_held() {
     let bench = example("raft", "");
     let plan = fs::read_to_string(bench.dir.path().join("plan.toml")).unwrap();
     let script = "[[script]]\nat = '1s'\nlasting = '40s'\nfault = 'request-is-late'\nstep = 'message 1 of link 1'\n\
-                  long = true\ntarget = 'standbys'\n[[script]]\nat = '1s'\nlasting = '60s'\nfault = 'kill'\ntarget = 'leader'";
+                  long = true\ntarget = 'standbys'\n\
+                  [[script]]\nat = '1s'\nlasting = '60s'\nfault = 'kill'\ntarget = 'leader'";
     fs::write(
         bench.dir.path().join("plan.toml"),
         format!("await-takeover = true\n{plan}\n{script}"),

@@ -184,7 +184,8 @@ fn failovers_are_shown_by_kind_of_fault() {
     check(
         &page(&made(), REPLAY, 0),
         &[
-            "<td>kill</td><td class=\"n\">1</td><td class=\"n\">1.60 s</td>",
+            ">kill</td><td class=\"n\" data-label=\"failovers \">1</td>",
+            "data-label=\"median \">1.60 s</td>",
             "max 1.60 s, 7 failovers",
             "<dt>longest time without a leader</dt><dd>1.60 s",
             "not proven",

@@ -54,8 +54,7 @@ fn is_agreed(label: &str, epochs: &[u64], reigns: &[Reign], view: View) -> bool 
 /// Returns the pattern `elected` of `signal` with the group `epoch`, if the recording shows one.
 pub(super) fn pattern_with_epoch(signal: &Signal, view: View) -> Option<String> {
     let elected = signal.observe.elected.as_ref();
-    let elected =
-        elected.filter(|pattern| !has_group(pattern, "epoch") && !signal.has_keys() && signal.lock.is_none())?;
+    let elected = elected.filter(|pattern| !has_group(pattern, "epoch") && !signal.has_keys())?;
     let reigns = signal.reigns(view);
     let first = reigns
         .first()
@@ -74,7 +73,8 @@ pub(super) fn pattern_with_epoch(signal: &Signal, view: View) -> Option<String> 
             .find_map(|(label, pattern)| {
                 let name = label.trim_end_matches(|c: char| !c.is_alphabetic());
                 let epochs = epochs(&pattern, signal, &reigns, view).filter(|_| !words::names_position(name))?;
-                let is_epoch = words::names_epoch(name) || is_agreed(label, &epochs, &reigns, view);
+                let is_of_members = signal.lock.is_none();
+                let is_epoch = words::names_epoch(name) || (is_of_members && is_agreed(label, &epochs, &reigns, view));
                 // A count that has a 0 can begin at -1, and that election must match too.
                 let is_optional = epochs[0] == 0 && pattern.ends_with(r"\d+)");
                 is_epoch.then(|| pattern + if is_optional { "?" } else { "" })
