@@ -32,6 +32,8 @@ TLS_URLS = {
     "etcd": "https://etcd:2479",
 }
 TURNS_OF_REPLICA = 100_000_000
+# Microseconds by which one replica lets the other go first.
+LAG = 20_000
 
 
 @dataclass(frozen=True)
@@ -171,6 +173,8 @@ def settings(case: Case, replica: int, tls: bool) -> dict[str, Any]:
         # A batch also has a row whose account is the number of its turn.
         "newKeys": 10 * TURNS_OF_REPLICA,
         "others": round(case.rate * case.period / 2) - 1,
+        # The delays at even and at odd ticks. A lost answer needs a job of its target, so the replicas win in turn.
+        "lags": [LAG * (case.fault == "lost-answer" and parity == replica % 2) for parity in range(2)],
         "servers": {"data": server(case.database, data.session(case)), "lock": server(case.lock_server, [])},
         "contested": encode(contested_turn(case, replica)),
         "private": encode(private_turn(case)),

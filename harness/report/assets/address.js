@@ -12,6 +12,7 @@ function address() {
   return parts.size ? `#${parts}` : "";
 }
 
+// biome-ignore lint/correctness/noUnusedVariables: the scripts of the page are joined, and page.js calls this one
 function saveAddress() {
   clearTimeout(saving);
   // Browsers limit how often a page may change its address.
@@ -46,6 +47,7 @@ function reveal(stays) {
   section.scrollIntoView({ behavior: "instant" });
 }
 
+// biome-ignore lint/correctness/noUnusedVariables: the scripts of the page are joined, and page.js calls this one
 function followAddress() {
   const go = (hash) => { loadAddress(hash); reveal(false); };
   loadAddress(location.hash);

@@ -25,6 +25,7 @@ type program struct {
 	Host, Log                          string
 	FirstTurn                          int64
 	Period, Keys, Own, NewKeys, Others int64
+	Lags                               [2]int64
 	Servers                            map[string]server
 	Contested, Private                 []step
 
@@ -113,7 +114,7 @@ func main() {
 	for {
 		tick := now()/p.Period + 1
 		start := tick * p.Period
-		sleep(start - now())
+		sleep(start + p.Lags[tick%2] - now())
 		p.follow(p.Contested, 1000+tick%p.Keys, journal)
 		for done := int64(0); done < p.Others && now() < start+p.Period-20_000; done++ {
 			sleep(start + done*(p.Period-40_000)/p.Others - now())

@@ -55,7 +55,7 @@ for (let tick = 0; ; ) {
   // A timer can fire a little early.
   tick = Math.max(tick, Math.floor(now() / period)) + 1;
   const start = tick * period;
-  await sleep(start - now());
+  await sleep(start + settings.lags[tick % 2] - now());
   await follow(settings.contested, 1000 + (tick % settings.keys), journal);
   for (let done = 0; done < others && now() < start + period - 20_000; done += 1) {
     await sleep(start + (done * (period - 40_000)) / others - now());

@@ -72,7 +72,7 @@ def main() -> None:
         while True:
             tick = now() // period + 1
             start = tick * period
-            sleep(start - now())
+            sleep(start + settings["lags"][tick % 2] - now())
             program.follow(settings["contested"], 1000 + tick % settings["keys"], journal)
             for done in range(others):
                 if now() >= start + period - 20_000:

@@ -73,9 +73,18 @@ struct Log {
 pub struct Wal {
     log: Log,
     disk: DiskLayer,
-    /// Open lock file. The lock is released when the file is closed.
-    _lock: File,
+    _lock: Lock,
     failed: bool,
+}
+
+/// A locked file. Closing it would not release the lock while a child that another thread has forked still has a copy.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
 }
 
 impl Wal {
@@ -94,7 +103,7 @@ impl Wal {
         let disk = layer(dir)?;
         // The disk layer stays locked, so that no disk fault starts while the log is opened.
         let mut held = disk.lock();
-        let incarnation = next_incarnation(&mut lock, &mut held).with_context(at)?;
+        let incarnation = next_incarnation(&mut lock.0, &mut held).with_context(at)?;
         // An interrupted call of [`Wal::replace_all_records`] leaves this file.
         match std::fs::remove_file(dir.join("wal.new")) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e).with_context(at),
@@ -199,10 +208,10 @@ impl Wal {
     }
 }
 
-fn lock(dir: &Path) -> Result<File> {
+fn lock(dir: &Path) -> Result<Lock> {
     let file = open_appending(&dir.join("lock"))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(Lock(file)),
         Err(TryLockError::WouldBlock) => bail!("another process uses this log"),
         Err(TryLockError::Error(e)) => Err(e.into()),
     }
