@@ -191,7 +191,8 @@ pub struct Deploy {
     /// Table about [connections with TLS](tls.md). Default: the run reads those whose keys it gives to its hosts.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: Tls,
-    /// For [members that elect among themselves](members.md): whether a leader needs a majority.
+    /// For [members that elect among themselves](members.md): whether a leader needs a majority. Default: it
+    /// [depends on the plan](members.md#two-kinds-of-election).
     #[serde(skip_serializing_if = "is_default")]
     pub quorum: Option<bool>,
 }
