@@ -104,7 +104,7 @@ impl Coverage {
             let kinds: Vec<&str> = absent.into_iter().map(FaultKind::name).collect();
             let is_complete = state.abort_reason.is_none() && state.phases.contains_key(&RunPhase::End);
             let remedy = if is_complete && !state.header.plan.has_episodes() {
-                ": increase --time-limit or decrease --every"
+                ": increase the plan's time-limit, or decrease `every` in [faults]"
             } else {
                 ""
             };

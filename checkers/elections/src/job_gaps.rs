@@ -117,7 +117,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         return unknown("the run ended before the end of the recovery phase");
     };
     let Some(usual) = log.rhythm.usual_gap() else {
-        return unknown(&format!("fewer than two {unit}s ran: increase --time-limit"));
+        return unknown(&format!("fewer than two {unit}s ran: increase the plan's time-limit"));
     };
     let bound = state.max_recovery_time().unwrap_or(Nanos::MAX);
     let first_after = |time: Nanos| log.starts_around(time).1.map(|start| start.time);

@@ -169,7 +169,7 @@ impl Fact {
     }
 }
 
-/// Returns the rules as Markdown, for the manual.
+/// Returns the rules as Markdown, for `splitbrain man rules`.
 pub fn rules() -> String {
     let mut text = String::from("| fact | guarantee | severity | excuse |\n|---|---|---|---|\n");
     for (kind, weight, reach, fact) in TABLE {

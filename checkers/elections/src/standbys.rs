@@ -10,7 +10,7 @@ use splitbrain_core::{Anomaly, Body, Event, Guarantee, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Standbys.name(),
-    about: "at the end, each candidate takes over when the others are killed (--check-standbys)",
+    about: "at the end, each candidate takes over when the others are killed (`run --check-standbys`)",
     applies: |header| header.plan.check_standbys == Some(true),
     new: || Box::<Standbys>::default(),
 };

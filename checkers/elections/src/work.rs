@@ -273,7 +273,7 @@ impl Checker for Work {
                 let needed = PROOF + 1;
                 return unknown(&format!(
                     "the run has {writes} in a certain order, and a proof needs {needed}: select a more frequent \
-                     request, or increase --time-limit"
+                     request, or increase the plan's time-limit"
                 ));
             }
             0 => return unknown("no replica logged any work"),
@@ -281,7 +281,7 @@ impl Checker for Work {
                 let lines = count(n as u64, "work line", "work lines");
                 return unknown(&format!(
                     "the order of only {lines} is certain, and a proof needs {PROOF}: select a more frequent line, or \
-                     increase --time-limit"
+                     increase the plan's time-limit"
                 ));
             }
             _ => {}

@@ -4,6 +4,8 @@ pub mod corpus;
 mod from_table;
 mod groups;
 mod help;
+#[cfg(test)]
+mod hint_tests;
 mod init;
 mod matrix;
 pub mod scenarios;

@@ -111,8 +111,8 @@ pub fn run_summary(header: &Header, verdicts: &[Verdict]) -> String {
     if header.guarantee_time_bound(Guarantee::StepDown).is_none() && anomalies.any(is_undecided) {
         summary += match header.plan.system == deploy::SYSTEM_NAME {
             true => {
-                " Two leaders ran at once, and step-down was not checked: set --failure-timeout (failure-timeout in \
-                 [deploy]) to the lease or session time of the program, or set -o step-down=TIME."
+                " Two leaders ran at once, and step-down was not checked: set failure-timeout in [deploy] to the \
+                 lease or session time of the program, or set step-down in [options]."
             }
             false => " Two leaders ran at once, and step-down was not checked, because the system gives no bound.",
         };
@@ -309,7 +309,7 @@ mod tests {
         let mut header = header();
         assert!(run_summary(&header, &overlap(900)).ends_with("because the system gives no bound."));
         header.plan.system = deploy::SYSTEM_NAME.into();
-        assert!(run_summary(&header, &overlap(900)).contains("set --failure-timeout"));
+        assert!(run_summary(&header, &overlap(900)).contains("set failure-timeout"));
         assert!(run_summary(&header, &overlap(70)).ends_with("(exclusion)."));
         header.promises.push(Promise::for_step_down(Nanos::secs(1), "a lease"));
         assert!(run_summary(&header, &overlap(900)).ends_with("(exclusion)."));

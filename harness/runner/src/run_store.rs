@@ -341,7 +341,11 @@ struct SizeLimit<R> {
 impl<R: Read> Read for SizeLimit<R> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let count = self.input.read(buffer)?;
-        let too_large = || std::io::Error::other("the history exceeds the memory limit: increase --memory");
+        let too_large = || {
+            std::io::Error::other(
+                "the history exceeds the memory limit, which `check --memory` and `report --memory` set",
+            )
+        };
         self.left = self.left.and_then(|left| left.checked_sub(count as u64));
         self.left.map(|_| count).ok_or_else(too_large)
     }

@@ -100,8 +100,8 @@ fn lack_of_evidence(times: &[Nanos], state: &State) -> Option<String> {
     } else if rows < MIN_ROWS && !has_only_register(state) {
         let rows = count(rows as u64, "row was", "rows were");
         Some(format!(
-            "only {rows} acknowledged, which is too few to show a loss: increase --rate or --time-limit until \
-             there are {MIN_ROWS}"
+            "only {rows} acknowledged, which is too few to show a loss: increase the plan's rate or time-limit \
+             until there are {MIN_ROWS}"
         ))
     } else {
         let is_tested = faults.any(|fault| times().any(|time| fault.is_active_in(time - margin, time + margin)));

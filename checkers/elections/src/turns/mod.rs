@@ -158,7 +158,7 @@ fn period(state: &State) -> Verdict {
     if gaps == 0 {
         return Verdict::unknown(
             PERIOD.name,
-            "fewer than two turns took place: increase --time-limit".into(),
+            "fewer than two turns took place: increase the plan's time-limit".into(),
         );
     } else if of_one_host * 3 > gaps {
         let why = format!(

@@ -74,7 +74,7 @@ pub(super) fn check_machines(needed: usize, given: usize, network: Option<&str>)
     let network = network.map_err(|error| anyhow!("invalid --network: {error}"))?;
     ensure!(
         given >= needed,
-        "the cluster needs {needed} hosts, but {given} are given: add hosts, or lower --nodes or --candidates"
+        "the cluster needs {needed} hosts, but {given} are given: add hosts, or lower the plan's nodes or candidates"
     );
     Ok(network)
 }

@@ -71,7 +71,7 @@ pub fn unsuitable_hosts_are_rejected() {
         error
     };
     let error = start_error(3, network.remotes(), None);
-    let want = "the cluster needs 3 hosts, but 2 are given: add hosts, or lower --nodes or --candidates";
+    let want = "the cluster needs 3 hosts, but 2 are given: add hosts, or lower the plan's nodes or candidates";
     assert_eq!(error, want);
     let same_host_twice = vec![network.remotes()[0].clone(), network.remotes()[0].clone()];
     let error = start_error(2, same_host_twice, None);

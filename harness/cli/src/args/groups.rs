@@ -19,7 +19,7 @@ const COMMANDS: [(&str, &[&str]); 5] = [
 ];
 
 /// Flags of `run` that each series of runs refuses. They stay defined, so that the error can give the reason.
-const ONLY_IN_SINGLE_RUN: [&str; 4] = ["pcap", "stop-on", "attach", "selector"];
+const ONLY_IN_SINGLE_RUN: [&str; 2] = ["pcap", "stop-on"];
 
 /// Flags that `-h` shows for each of these commands.
 const COMMON: [&str; 8] = ["system", "env", "faults", "seed", "mutant", "option", "verbose", "json"];

@@ -11,7 +11,7 @@ pub(super) const SHORT_HELP: &str = "`splitbrain COMMAND -h` shows the flags of 
 
 pub(super) const SINGLE_RUN_HELP: &str = "This command refuses the flags of `run` that need a single run:
   --pcap
-  --stop-on <EVENT>, --attach <CONTAINERS>, --selector <LABELS>";
+  --stop-on <EVENT>";
 
 pub(super) const RUN_SHORT_HELP: &str = "Examples:
   splitbrain run --system etcd-election --faults pause --seed 7

@@ -307,7 +307,7 @@ pub fn format_schedule(schedule: &ShrunkSchedule, with_rates: bool) -> String {
     );
     text += &format!(" (shrinking used {} runs)\n", schedule.runs);
     if faults == before && faults > 1 {
-        text += "no fault was removed: run shrink with a larger --runs, or with a lower --min-rate\n";
+        text += "no fault was removed: try a larger `shrink --runs`, or a lower `shrink --min-rate`\n";
     }
     let count = |rate: ReproductionRate| format!("{} of {}", rate.hits, rate.runs);
     let row = |fault: &MinimalFault| {

@@ -221,7 +221,7 @@ fn compressed_jepsen_run_is_read_within_the_memory_limit() {
             .run("check . --model cas-register --memory 1")
             .exits(2)
             .err
-            .contains("increase --memory")
+            .contains("--memory")
     );
 }
 
@@ -234,7 +234,7 @@ fn own_history_obeys_the_memory_limit() {
             .run("check store/raft/latest --memory 1")
             .exits(2)
             .err
-            .contains("increase --memory")
+            .contains("--memory")
     );
 }
 

@@ -103,7 +103,7 @@ fn keys_that_do_not_fit_are_refused_with_a_remedy() {
             "observe = { command = 'a', key = {}, leader.status = 0 }",
             "key needs one of",
         ),
-        ("holders = 3", LINES, "increase --candidates"),
+        ("holders = 3", LINES, "increase the plan's candidates"),
         ("keys = 100001", LINES, "at most 100000 keys"),
         ("effects.command = 'a'", LINES, "set columns"),
     ] {

@@ -367,9 +367,7 @@ impl Scorecard {
                 let pending = plural(pending, "scenario", "scenarios");
                 Some(match &self.ended_early {
                     Some(why) => format!("{pending} did not run: {why}"),
-                    None => {
-                        format!("the search has ended before {pending}: increase --time, or the --runs of a search")
-                    }
+                    None => format!("the search has ended before {pending}: increase --time"),
                 })
             }
         }

@@ -82,7 +82,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
         ),
         (
             shape.holders() > 1 && shape.holders() >= candidates,
-            "holders allows all replicas to lead, so the run could not fail: increase --candidates",
+            "holders allows all replicas to lead, so the run could not fail: increase the plan's candidates",
         ),
         (
             deploy.has_clients() && !shape.is_single(),
