@@ -4,7 +4,7 @@
 #     sbatch --array=1-8 shard.sbatch matrix --systems raft --env sim --seeds 400 --seed 1 --store shards
 #
 # The variable SPLITBRAIN selects the program (default: `splitbrain` on the PATH). The variable SHARDS sets the number
-# of shards if the array contains only some of them. See docs/guides/shards.md.
+# of shards if the array contains only some of them. See docs/guides/search.md.
 #
 #SBATCH --job-name=splitbrain
 #SBATCH --cpus-per-task=1

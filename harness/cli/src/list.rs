@@ -75,7 +75,7 @@ fn index() -> String {
 }
 
 /// Returns the names and descriptions that `list` prints for `kind`.
-pub fn entries(kind: ListTopic) -> Vec<(String, &'static str)> {
+fn entries(kind: ListTopic) -> Vec<(String, &'static str)> {
     let entries = match kind {
         ListTopic::Workloads => Workload::ALL.map(|w| (w.name(), w.describe())).to_vec(),
         ListTopic::Faults => FaultKind::ALL.into_iter().map(|k| (k.name(), k.describe())).collect(),
@@ -167,28 +167,28 @@ fn as_json(kind: ListTopic, args: &ListArgs) -> Result<Value, Failure> {
     })
 }
 
-/// Returns the head and the rows of a table that shows how each environment injects each kind of fault.
-pub fn fault_mechanisms() -> (Vec<&'static str>, Vec<Vec<String>>) {
-    let mut head = vec!["environment"];
-    head.extend(FaultKind::without_operation().map(FaultKind::name));
-    let rows = BACKENDS.iter().map(|backend| {
-        let cells = FaultKind::without_operation().map(|kind| match backend.injection_support(kind) {
+/// Returns a row for each mechanism with which environments inject a kind of fault.
+fn mechanism_rows(kind: FaultKind) -> Vec<Vec<String>> {
+    let mut rows: Vec<Vec<String>> = Vec::new();
+    for backend in BACKENDS {
+        let mechanism = match backend.injection_support(kind) {
             InjectionSupport::AllSystems(mechanism) => mechanism.to_string(),
             InjectionSupport::Unsupported(_) => "not supported".to_string(),
-            InjectionSupport::RequiresDiskLayer { mechanism, .. } => {
-                format!("{mechanism} (own protocols only)")
-            }
-        });
-        std::iter::once(backend.environment.to_string()).chain(cells).collect()
-    });
-    (head, rows.collect())
+            InjectionSupport::RequiresDiskLayer { mechanism, .. } => format!("{mechanism} (own protocols only)"),
+        };
+        match rows.iter_mut().find(|row| row[2] == mechanism) {
+            Some(row) => row[1] += &format!(", {}", backend.environment),
+            None => rows.push(vec![kind.name().into(), backend.environment.to_string(), mechanism]),
+        }
+    }
+    rows
 }
 
 /// Describes how each environment injects faults. Also lists the kinds of partition and the possible fault targets.
 fn fault_details() -> String {
-    let (head, rows) = fault_mechanisms();
+    let rows = FaultKind::without_operation().flat_map(mechanism_rows);
     let shapes = PartitionShape::ALL.map(PartitionShape::name).join(", ");
-    format_terminal_table(&head, rows)
+    format_terminal_table(&["fault", "environments", "mechanism"], rows)
         + &format!(
             "partition shapes: {shapes}\ntargets: {targets}\n",
             targets = Target::TEXT_FORMS

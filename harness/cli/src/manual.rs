@@ -1,4 +1,4 @@
-//! Implements `splitbrain man TOPIC`, which prints a page of the reference or of a cause as plain text.
+//! Implements `splitbrain man TOPIC`, which prints a page or a section of the reference, or a cause, as plain text.
 //!
 //! The folder `reference` of this crate is a symbolic link to `docs/reference`, so that a package contains the pages.
 #[cfg(test)]
@@ -10,60 +10,79 @@ use splitbrain_report::causes;
 use std::mem::take;
 
 macro_rules! pages {
-    ($($topic:literal),* $(,)?) => {
-        &[$(($topic, include_str!(concat!("../reference/", $topic, ".md")))),*]
+    ($($name:literal),* $(,)?) => {
+        &[$(($name, include_str!(concat!("../reference/", $name, ".md")))),*]
     };
 }
 
-/// Name and Markdown text of each topic.
+/// Name and Markdown text of each page.
 const PAGES: &[(&str, &str)] = pages![
-    "choosing",
-    "init",
-    "init-question",
+    "commands",
     "plan",
+    "init",
     "deploy",
-    "servers",
-    "keys",
-    "clients",
-    "witness",
-    "tls",
-    "members",
-    "writes",
-    "definitions",
+    "evidence",
+    "shapes",
     "faults",
-    "steps",
-    "turns",
-    "calendar",
-    "outside",
-    "triggers",
     "scenarios",
-    "causes",
-    "search",
     "promises",
     "systems",
     "candidate-protocol",
     "files-and-exit-codes",
-    "troubleshooting",
     "stability",
     "limits",
     "glossary",
 ];
 
+/// The sections that are topics of their own: the topic, its page and its heading.
+const SECTIONS: &[(&str, &str, &str)] = &[
+    ("choosing", "commands", "Choosing"),
+    ("init-question", "init", "The question"),
+    ("servers", "deploy", "Servers"),
+    ("tls", "deploy", "TLS"),
+    ("outside", "deploy", "Outside"),
+    ("writes", "evidence", "Writes"),
+    ("late-writes", "evidence", "Late writes"),
+    ("witness", "evidence", "Witness"),
+    ("keys", "shapes", "Keys"),
+    ("turns", "shapes", "Turns"),
+    ("invariants", "shapes", "Invariants"),
+    ("calendar", "shapes", "Calendar"),
+    ("members", "shapes", "Members"),
+    ("clients", "shapes", "Clients"),
+    ("triggers", "faults", "Triggers"),
+    ("steps", "scenarios", "Steps"),
+    ("search", "scenarios", "Search"),
+    ("definitions", "systems", "Definitions"),
+    ("troubleshooting", "files-and-exit-codes", "Troubleshooting"),
+];
+
 /// Returns the names of all topics, and of all causes.
 pub fn topics() -> Vec<&'static str> {
-    let pages = PAGES.iter().map(|(topic, _)| *topic);
-    pages.chain(["late-writes"]).chain(causes::names()).collect()
+    let pages = PAGES.iter().map(|(name, _)| *name);
+    let sections = SECTIONS.iter().map(|(topic, ..)| *topic);
+    let lists = ["rules", "causes"];
+    pages.chain(sections).chain(lists).chain(causes::names()).collect()
 }
 
 /// Returns the page of `topic` as text for the terminal.
 pub fn page(topic: &str) -> Option<String> {
-    // This topic is a section of another one.
-    let topic = if topic == "late-writes" { "writes" } else { topic };
-    let page = PAGES.iter().find(|(name, _)| *name == topic);
-    let markdown = page
-        .map(|(_, markdown)| markdown.to_string())
-        .or_else(|| causes::page(topic))?;
+    let markdown = match topic {
+        "rules" => format!("# Rules\n\n{}", splitbrain_elections::rules()),
+        "causes" => format!("# Causes\n\n{}", causes::reference()),
+        _ => reference(topic).map(String::from).or_else(|| causes::page(topic))?,
+    };
     Some(plain_text(&markdown, terminal_width()))
+}
+
+/// Returns the Markdown text of a page or a section of the reference.
+fn reference(topic: &str) -> Option<&'static str> {
+    let Some((_, page, heading)) = SECTIONS.iter().find(|(name, ..)| *name == topic) else {
+        return PAGES.iter().find(|(name, _)| *name == topic).map(|(_, text)| *text);
+    };
+    let page = reference(page)?;
+    let rest = &page[page.find(&format!("## {heading}\n"))?..];
+    rest.split("\n## ").next()
 }
 
 /// Converts a page to text whose paragraphs have at most `width` columns.
@@ -192,9 +211,18 @@ mod tests {
     }
 
     #[test]
+    fn a_section_ends_before_the_next_one() {
+        let text = page("tls").unwrap();
+        assert!(
+            text.starts_with("TLS\n---\n") && !text.contains("\nOutside\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn no_topic_contains_markdown() {
         for topic in topics() {
-            let text = page(topic).unwrap();
+            let text = page(topic).expect(topic);
             for markup in ["](", "```", "|---", "\n#", "**", "<!--"] {
                 assert!(!text.contains(markup), "{topic} contains {markup}");
             }

@@ -53,7 +53,7 @@ pub struct Compose {
     /// with its plan. Default: from the compose file.
     #[serde(skip_serializing_if = "is_default")]
     pub containers: Vec<ComposeContainer>,
-    /// Files that are merged over `file`. Default: [those that Compose adds](../guides/compose.md#select-the-project).
+    /// Files that are merged over `file`. Default: [those that Compose adds](../guides/docker.md#compose).
     #[serde(skip_serializing_if = "is_default")]
     pub files: Option<Vec<String>>,
     /// Profiles to activate.
@@ -65,7 +65,7 @@ pub struct Compose {
     /// Number of replicas by service; 0 leaves a service out. Default: `{}`.
     #[serde(skip_serializing_if = "is_default")]
     pub scale: BTreeMap<String, u64>,
-    /// Services that [run once](../guides/compose.md#the-start), and are no hosts. Default: the services that end with
+    /// Services that [run once](../guides/docker.md#compose), and are no hosts. Default: the services that end with
     /// 0 during the start.
     #[serde(skip_serializing_if = "is_default")]
     pub jobs: Option<Vec<String>>,
@@ -73,7 +73,7 @@ pub struct Compose {
     #[serde(skip_serializing_if = "is_default")]
     pub copy_limit: Option<u64>,
     /// Table of the `paths`, `volumes`, `networks` and `services` that
-    /// [keep their originals](../guides/compose.md#your-data). Default: nothing.
+    /// [keep their originals](../guides/docker.md#your-data). Default: nothing.
     #[serde(skip_serializing_if = "is_default")]
     pub share: Shared,
     /// Hosts that have a restart policy; a run stores them with its plan. Default: from the compose file.

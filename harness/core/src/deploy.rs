@@ -65,15 +65,16 @@ pub const OBSERVED_PROCESS: &str = "program";
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Deploy {
-    /// [Built-in servers](servers.md) as `NAME[@VERSION][:COUNT]`, separated by commas, for example `"etcd@3.6.16:5"`
-    /// or `"redis,postgres"` (`--servers`).
+    /// [Built-in servers](deploy.md#servers) as `NAME[@VERSION][:COUNT]`, separated by commas, for example
+    /// `"etcd@3.6.16:5"` or `"redis,postgres"` (`--servers`).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "servers")]
     pub server_system: Option<String>,
     /// Whether leaders send fencing tokens with their writes.
     #[serde(rename = "tokens")]
     pub uses_fencing_tokens: bool,
-    /// Lease or session time of the program, from 10 ms to 1 h (`--failure-timeout`); see [time bounds](#time-bounds).
+    /// Lease or session time of the program, from 10 ms to 1 h (`--failure-timeout`); see [time
+    /// bounds](deploy.md#time-bounds).
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub failure_timeout: Option<Nanos>,
@@ -84,21 +85,21 @@ pub struct Deploy {
     /// (default: 3); cannot be combined with `servers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<DeployedProgram>,
-    /// With the servers `kubernetes`: files or folders with [objects to apply](servers.md#kubernetes) before the
+    /// With the servers `kubernetes`: files or folders with [objects to apply](deploy.md#servers) before the
     /// candidates start, relative to the plan file.
     #[serde(skip_serializing_if = "is_default")]
     pub manifests: Vec<String>,
-    /// `local` and `docker`: absolute paths at which all hosts see [the same folder](servers.md#a-shared-folder), which
+    /// `local` and `docker`: absolute paths at which all hosts see [the same folder](deploy.md#servers), which
     /// is new in each run.
     #[serde(skip_serializing_if = "is_default")]
     pub shared: Vec<String>,
-    /// [Table](#deployeffects) of a command that lists who wrote to the program's own resource.
+    /// [Table](#effects) of a command that lists who wrote to the program's own resource.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub effects: Option<Effects>,
-    /// [Table](#deployworkload) of commands that write to the system and read from it.
+    /// [Table](#workload) of commands that write to the system and read from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workload: Option<WorkloadCommands>,
-    /// Table of the guarantees that your program promises. Default: [for each guarantee](#deploypromises).
+    /// Table of the guarantees that your program promises. Default: [for each guarantee](promises.md).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(extend("propertyNames" = {"$ref": "#/$defs/Guarantee"})))]
     pub promises: BTreeMap<Guarantee, HoldsText>,
@@ -106,24 +107,25 @@ pub struct Deploy {
     /// if the file has a general name such as `plan.toml`.
     #[serde(skip_serializing_if = "is_default")]
     pub title: Option<String>,
-    /// Number of replicas that [may lead at once](keys.md#holders), for each key. Default: `1`.
+    /// Number of replicas that [may lead at once](shapes.md#keys), for each key. Default: `1`.
     #[serde(skip_serializing_if = "is_default")]
     pub holders: Option<NonZeroU32>,
-    /// [Keys](keys.md#keys) that must have a leader: a list, or a number N for 0 to N - 1. Default: those that had one.
+    /// [Keys](shapes.md#keys) that must have a leader: a list, or a number N for 0 to N - 1. Default: those that had
+    /// one.
     #[serde(skip_serializing_if = "is_default")]
     pub keys: Option<KeyList>,
-    /// Table of the [log lines that show events](triggers.md#events-of-your-own-program): a regular expression for each
+    /// Table of the [log lines that show events](faults.md#triggers): a regular expression for each
     /// of `vote`, `renewed`, `server-elected` and `session-moved`.
     #[serde(skip_serializing_if = "is_default")]
     pub triggers: BTreeMap<Trigger, String>,
-    /// Lists of option tables, from each of which a [search](search.md#real-hosts) draws one for each run, as in
+    /// Lists of option tables, from each of which a [search](scenarios.md#search) draws one for each run, as in
     /// `[[{ ttl = "2s" }, {}]]`; an empty table keeps the defaults.
     #[serde(skip_serializing_if = "is_default")]
     pub variations: Vec<Vec<BTreeMap<String, String>>>,
-    /// [Table](clients.md) with the URL of a database, which Splitbrain writes to and reads from.
+    /// [Table](shapes.md#clients) with the URL of a database, which Splitbrain writes to and reads from.
     #[serde(skip_serializing_if = "is_default")]
     pub client: Option<Client>,
-    /// With `units`: whether systemd may [restart a killed unit](../guides/machines.md#faults) as its `Restart=` says.
+    /// With `units`: whether systemd may [restart a killed unit](../guides/machines.md#units) as its `Restart=` says.
     /// Default: `false`; the unit stays down for the time of the fault.
     #[serde(skip_serializing_if = "is_default")]
     pub systemd_restarts: bool,
@@ -131,7 +133,7 @@ pub struct Deploy {
     /// signal, and to the URL of the clients.
     #[serde(skip_serializing_if = "is_default")]
     pub host_ports: BTreeMap<Name, u16>,
-    /// Shell command on the control host that [repairs an attached cluster](search.md#attached-clusters) that has not
+    /// Shell command on the control host that [repairs an attached cluster](scenarios.md#search) that has not
     /// recovered between two runs, for example by restoring a snapshot.
     #[serde(skip_serializing_if = "is_default")]
     pub restore: Option<String>,
@@ -139,60 +141,61 @@ pub struct Deploy {
     /// `virtual-address`; a run stores it with its plan, and a new run ignores it. Default: from the machines.
     #[serde(skip_serializing_if = "is_default")]
     pub targets: Vec<Machine>,
-    /// [Table](witness.md) that says how the run asks the lock server who holds which lock. Default: the run asks each
-    /// server that it recognises.
+    /// [Table](evidence.md#witness) that says how the run asks the lock server who holds which lock. Default: the run
+    /// asks each server that it recognises.
     #[serde(skip_serializing_if = "is_default")]
     pub witness: Option<Witness>,
-    /// Names of the [outside services](outside.md) that a stand-in plays; `["*"]` stands for all, and leaves the copy
-    /// of a compose project no route out.
+    /// Names of the [outside services](deploy.md#outside) that a stand-in plays; `["*"]` stands for all, and leaves the
+    /// copy of a compose project no route out.
     #[serde(skip_serializing_if = "is_default")]
     pub outside: Option<Vec<String>>,
-    /// [Table](outside.md#answers) of what the stand-in answers for each path. Default: status 200 with the body `{}`.
+    /// [Table](deploy.md#outside) of what the stand-in answers for each path. Default: status 200 with the body `{}`.
     #[serde(skip_serializing_if = "is_default")]
     pub answers: BTreeMap<String, Answer>,
     /// Cron expression that says when the job is due, such as `"30 2 * * *"`; the run [moves its
-    /// clocks](calendar.md) to these times.
+    /// clocks](shapes.md#calendar) to these times.
     #[serde(skip_serializing_if = "is_default")]
     pub schedule: Option<String>,
     /// Time zone of `schedule`, such as `"Europe/Berlin"`. Default: `"UTC"`.
     #[serde(skip_serializing_if = "is_default")]
     pub time_zone: Option<String>,
     /// With `schedule`: time from the start of the faults, or of each episode, to its tick. Default: [from the
-    /// faults](calendar.md#where-the-tick-lies).
+    /// faults](shapes.md#calendar).
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub tick_at: Option<Nanos>,
-    /// With `schedule`: the run takes place when the local time [changes](calendar.md#summer-time), at
+    /// With `schedule`: the run takes place when the local time [changes](shapes.md#calendar), at
     /// `"summer-time-begins"` or `"summer-time-ends"`.
     #[serde(skip_serializing_if = "is_default")]
     pub time_change: Option<TimeChange>,
-    /// Time from SIGTERM to SIGKILL in [scenarios](scenarios.md#deployments). Default: that of the compose service, the
-    /// pod or the unit; otherwise `"30s"`.
+    /// Time from SIGTERM to SIGKILL in [scenarios](scenarios.md#the-scorecard). Default: that of the compose service,
+    /// the pod or the unit; otherwise `"30s"`.
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub grace: Option<Nanos>,
-    /// For a lock without a leader: [`"turns"`](turns.md#turns) or [`"once"`](turns.md#work-at-the-start). Default:
+    /// For a lock without a leader: [`"turns"`](shapes.md#turns) or [`"once"`](shapes.md#turns). Default:
     /// the signal decides.
     #[serde(skip_serializing_if = "is_default")]
     pub shape: Option<WorkShape>,
     /// With turns: time from one turn to the next; a turn after less than half of it is [too
-    /// early](turns.md#a-period).
+    /// early](shapes.md#turns).
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub period: Option<Nanos>,
-    /// Shell command that the run [repeats against each replica](turns.md#load); `{name}` and `{ip}` stand for the
+    /// Shell command that the run [repeats against each replica](shapes.md#turns); `{name}` and `{ip}` stand for the
     /// replica.
     #[serde(skip_serializing_if = "is_default")]
     pub load: Option<String>,
-    /// Table of what [must hold in the data](turns.md#invariants): for each name, a query that must return no row, or
+    /// Table of what [must hold in the data](shapes.md#invariants): for each name, a query that must return no row, or
     /// a table with a command.
     #[serde(skip_serializing_if = "is_default")]
     pub invariants: BTreeMap<String, Invariant>,
-    /// Table about [connections with TLS](tls.md). Default: the run reads those whose keys it gives to its hosts.
+    /// Table about [connections with TLS](deploy.md#tls). Default: the run reads those whose keys it gives to its
+    /// hosts.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: Tls,
-    /// For [members that elect among themselves](members.md): whether a leader needs a majority. Default: it
-    /// [depends on the plan](members.md#two-kinds-of-election).
+    /// For [members that elect among themselves](shapes.md#members): whether a leader needs a majority. Default: it
+    /// [depends on the plan](shapes.md#members).
     #[serde(skip_serializing_if = "is_default")]
     pub quorum: Option<bool>,
 }
@@ -438,7 +441,7 @@ pub struct DeployedProgram {
     /// machines.
     #[serde(skip_serializing_if = "is_default")]
     pub machines: Vec<String>,
-    /// `local` and `docker`: [folder of the project](#the-folder-of-a-project), relative to the plan file, whose
+    /// `local` and `docker`: [folder of the project](deploy.md), relative to the plan file, whose
     /// entries appear in the working directory.
     #[serde(skip_serializing_if = "is_default")]
     pub folder: Option<String>,

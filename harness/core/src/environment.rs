@@ -81,7 +81,7 @@ pub struct HostSettings {
     /// absolute paths (`--mount`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<String>,
-    /// System calls of the tested processes that are [written to their logs](faults.md#recorded-calls), for example
+    /// System calls of the tested processes that are [written to their logs](faults.md#exact-points), for example
     /// `["sync", "rename"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub record_calls: Vec<crate::point::Call>,
@@ -257,7 +257,7 @@ pub struct Ssh {
     /// attached machines; its last argument is the position of the machine, counted from 1 (`--reset-command`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reset_command: Option<String>,
-    /// [Ansible inventory](../guides/ssh-and-vms.md#ansible-inventories), relative to the plan file; its hosts and
+    /// [Ansible inventory](../guides/machines.md#ansible-inventories), relative to the plan file; its hosts and
     /// groups can then be named (`--inventory`).
     #[serde(skip_serializing_if = "is_default")]
     pub inventory: Option<String>,

@@ -185,7 +185,8 @@ impl FaultKind {
             FaultKind::Corrupt => (
                 "corruption",
                 "corrupt",
-                "while a host is down, a file loses its tail, has a bit flipped, or returns to an older copy",
+                "while a host is down, a file loses its tail, has a bit flipped or returns to an older copy, or all \
+                 files are lost",
             ),
             FaultKind::Command => (
                 "command fault",

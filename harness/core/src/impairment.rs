@@ -236,7 +236,7 @@ named_enum! {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Corrupt"))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Corruption {
-    /// `truncate`, `flip-bit`, `old-copy` or `wipe`; see [corruption](faults.md#corruption).
+    /// `truncate`, `flip-bit`, `old-copy` or `wipe`; see [corruption](faults.md).
     pub mode: FileDamage,
     /// Path below the working directory, in which `*` matches any text; the file that was changed last is damaged.
     /// Default: `"*"`.

@@ -63,7 +63,7 @@ pub struct Point {
     /// `sync` (both kinds), `fsync`, `fdatasync`, `rename`, `write`, `accept` or `connect`; see
     /// [exact points](faults.md#exact-points).
     pub call: Call,
-    /// End of the path of the file, in which `*` matches any text, or its [recorded name](faults.md#recorded-calls);
+    /// End of the path of the file, in which `*` matches any text, or its [recorded name](faults.md#exact-points);
     /// for `rename`, the new path. Default: any file; required for `write`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,

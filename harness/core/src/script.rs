@@ -48,7 +48,7 @@ pub struct ScheduledFault {
     #[serde(with = "time::text", default)]
     #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub at: Nanos,
-    /// Number of the fault's [episode](triggers.md#episodes); `at` then counts from the start of this episode.
+    /// Number of the fault's [episode](faults.md#triggers); `at` then counts from the start of this episode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub episode: Option<NonZeroU32>,
     /// Event that starts the fault, for example `elected` or `log:REGEX`.
@@ -72,7 +72,7 @@ pub struct ScheduledFault {
     /// Event that starts the healing before `lasting` has passed; it has the values of `when`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Condition>,
-    /// Any [kind of fault](faults.md#kinds).
+    /// Any [kind of fault](faults.md).
     pub fault: FaultKind,
     /// `partition`: [shape of the partition](faults.md#partitions). Default: `"isolate-one"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -104,14 +104,14 @@ pub struct ScheduledFault {
     /// `disk`: the fault is a power cut; `lost` deletes all unsynced writes, and `torn` keeps a part of the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsynced: Option<UnsyncedWrites>,
-    /// `partition`: the sender of a packet gets [an error](faults.md#rejecting-partitions).
+    /// `partition`: the sender of a packet gets [an error](faults.md#partitions).
     #[serde(default, skip_serializing_if = "is_default")]
     pub reject: bool,
     /// `terminate`: time from SIGTERM to SIGKILL. Default: `"3s"`.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub grace: Option<Nanos>,
-    /// `terminate`: the targets end [one after the other](faults.md#terminations), with this time from a restart to the
+    /// `terminate`: the targets end [one after the other](faults.md), with this time from a restart to the
     /// next SIGTERM.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
@@ -119,14 +119,14 @@ pub struct ScheduledFault {
     /// `connection`: [connections that fail](#scriptconnection). Default: random.
     #[serde(default, skip_serializing_if = "Option::is_none", alias = "requests")]
     pub connection: Option<ConnectionFault>,
-    /// The [faults of a step](steps.md#in-a-script): name of the step, such as `"DEL lease"`.
+    /// The [faults of a step](scenarios.md#steps): name of the step, such as `"DEL lease"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
     /// `request-is-late` and `answer-is-late`: the hold goes on for `lasting`, also after a rival has passed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub long: bool,
     /// `answer-is-late`: `kill`, `pause` or `terminate`, which hits the sender [inside its
-    /// lock](steps.md#inside-a-short-lock) and lasts for `lasting`.
+    /// lock](scenarios.md#steps) and lasts for `lasting`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub then: Option<FaultKind>,
     /// `dns`: `fail` or `timeout`. Default: random.
@@ -150,7 +150,7 @@ pub struct ScheduledFault {
     /// [Record of the injection](#scriptinjected) in `schedule.toml`; a new run ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub injected: Option<Injection>,
-    /// `partition`: exactly [these links](faults.md#named-links), such as `["n2<>n4", "n1>n5"]`; replaces `shape`,
+    /// `partition`: exactly [these links](faults.md#partitions), such as `["n2<>n4", "n1>n5"]`; replaces `shape`,
     /// `target` and `hosts`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Vec<String>"))]

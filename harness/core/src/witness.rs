@@ -15,15 +15,15 @@ pub struct Witness {
     /// Default: from the scheme of `url`, or from the open ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<LockServer>,
-    /// [Address and account](#addresses-and-accounts) of the lock server on each server host, such as
+    /// [Address and account](evidence.md#witness) of the lock server on each server host, such as
     /// `"redis://:${REDIS_AUTH}@{ip}:7000"`. Default: the usual port and the accounts of the project.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// Start of the names of the locks; other keys are ignored. Default: each key that is used like a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// SQL statement that selects [one row for each held lease](#lease-tables): its key, its holder, and optionally the
-    /// seconds until it expires.
+    /// SQL statement that selects [one row for each held lease](evidence.md#witness): its key, its holder, and
+    /// optionally the seconds until it expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub query: Option<String>,
     /// With `query`: SQL statement with which the fault `revoke` ends the lease `{key}`.

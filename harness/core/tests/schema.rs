@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-const PAGES: [&str; 7] = ["turns", "plan", "deploy", "tls", "clients", "definitions", "witness"];
+const PAGE: &str = "docs/reference/plan.md";
 const MARKER: &str = "<!-- keys of ";
 /// Types whose keys the reference shows by examples, or in the row of their table.
 const WITHOUT_TABLE: [&str; 8] = [
@@ -46,36 +46,34 @@ fn files() -> Vec<(String, String)> {
     let tables = types
         .filter(|(name, definition)| definition["properties"].is_object() && !WITHOUT_TABLE.contains(&name.as_str()));
     let mut missing: BTreeSet<_> = tables.map(|(name, _)| name.as_str()).chain(["plan"]).collect();
-    let mut files = Vec::from(PAGES.map(|page| {
-        let path = format!("docs/reference/{page}.md");
-        let old = read(&path);
-        let mut parts = old.split(MARKER);
-        let mut new = parts.next().unwrap().to_string();
-        for part in parts {
-            let (name, rest) = part.split_once(" -->\n").unwrap();
-            assert!(
-                missing.remove(name),
-                "{path}: {name} is no type of the schema, or has two tables"
-            );
-            let rest = rest
-                .trim_start_matches('\n')
-                .split_inclusive('\n')
-                .skip_while(|line| line.starts_with('|'));
-            let keys = if name == "plan" {
-                &schema
-            } else {
-                &schema["$defs"][name]
-            };
-            new += &format!("{MARKER}{name} -->\n\n{}{}", table(keys), rest.collect::<String>());
-        }
-        (path, new)
-    }));
+    let old = read(PAGE);
+    let mut parts = old.split(MARKER);
+    let mut page = parts.next().unwrap().to_string();
+    for part in parts {
+        let (name, rest) = part.split_once(" -->\n").unwrap();
+        assert!(
+            missing.remove(name),
+            "{name} is no type of the schema, or has two tables"
+        );
+        let rest = rest
+            .trim_start_matches('\n')
+            .split_inclusive('\n')
+            .skip_while(|line| line.starts_with('|'));
+        let keys = if name == "plan" {
+            &schema
+        } else {
+            &schema["$defs"][name]
+        };
+        page += &format!("{MARKER}{name} -->\n\n{}{}", table(keys), rest.collect::<String>());
+    }
     assert!(
         missing.is_empty(),
         "add a line `{MARKER}NAME -->` to the reference for each of {missing:?}"
     );
-    files.push(("harness/docs/schemas/plan.v1.json".into(), format!("{schema:#}\n")));
-    files
+    vec![
+        (PAGE.into(), page),
+        ("harness/docs/schemas/plan.v1.json".into(), format!("{schema:#}\n")),
+    ]
 }
 
 #[test]

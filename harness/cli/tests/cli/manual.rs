@@ -1,9 +1,24 @@
-//! Checks the links of all Markdown pages, the commands that the manual marks as tested, and `splitbrain man`.
+//! Checks the links of all Markdown pages, and `splitbrain man`. harness/docs/check.py runs their commands.
+use crate::architecture::root;
 use crate::common::Bench;
-use crate::common::manual::{self, root};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// Returns the Markdown files below `folder`, without symbolic links, build results and stored runs.
+fn pages(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let kind = entry.file_type().unwrap();
+        let path = entry.path();
+        if kind.is_dir() && ![".git", "target", "store"].iter().any(|name| path.ends_with(name)) {
+            found.extend(pages(&path));
+        } else if kind.is_file() && path.extension().is_some_and(|extension| extension == "md") {
+            found.push(path);
+        }
+    }
+    found
+}
 
 /// Returns the targets of all links and images.
 fn links(page: &str) -> Vec<String> {
@@ -59,7 +74,7 @@ fn broken_links(page: &Path) -> Vec<String> {
 
 #[test]
 fn all_links_lead_to_files_and_headings() {
-    let pages = manual::pages(&root());
+    let pages = pages(&root());
     assert!(pages.len() >= 30, "{pages:?}");
     let mut broken = Vec::new();
     for page in pages {
@@ -89,28 +104,9 @@ fn the_readme_links_to_the_index_and_the_index_to_each_page() {
     assert!(links_of("README.md").iter().any(|link| link == INDEX));
     let docs = root().join("docs");
     let links = links_of(INDEX);
-    let mut pages = manual::pages(&docs);
+    let mut pages = pages(&docs);
     pages.retain(|page| !page.ends_with(INDEX) && !links.iter().any(|link| docs.join(link) == *page));
-    // A page of one line only keeps a released path.
-    pages.retain(|page| std::fs::read_to_string(page).unwrap().lines().count() > 1);
     assert!(pages.is_empty(), "{INDEX} lacks {pages:?}");
-}
-
-/// The commands themselves need services, so they run in the target `containers`.
-#[test]
-fn ci_can_run_all_commands_of_the_manual() {
-    let mut unknown = Vec::new();
-    for page in manual::tested_pages() {
-        let blocks = manual::blocks(&std::fs::read_to_string(&page).unwrap(), "sh");
-        let lines = blocks.iter().flat_map(|block| block.lines());
-        let lines = lines.filter(|line| manual::Line::parse(line).is_none());
-        unknown.extend(lines.map(|line| format!("{}: {line}", page.display())));
-    }
-    assert!(
-        unknown.is_empty(),
-        "see docs/internals/testing.md for the rules of `sh` blocks:\n{}",
-        unknown.join("\n")
-    );
 }
 
 #[test]

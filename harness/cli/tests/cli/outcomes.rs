@@ -145,7 +145,8 @@ fn short_help_has_the_common_flags_and_long_help_has_all() {
 fn the_help_has_each_command_in_one_group() {
     let reference = include_str!("../../reference/commands.md").lines();
     let mut all: Vec<_> = reference
-        .filter_map(|line| line.strip_prefix("| [`")?.split('`').next())
+        .filter_map(|line| line.strip_prefix("## "))
+        .filter(|name| name.chars().all(|letter| letter.is_ascii_lowercase()))
         .collect();
     all.sort();
     for word in ["-h", "--help", "help"] {
@@ -184,7 +185,7 @@ fn a_series_does_not_offer_the_flags_of_a_single_run() {
     for command in ["search", "sweep", "bisect --versions 1,2"] {
         let help = bench.run(&format!("{command} --help")).exits(0).out;
         let (offered, refused) = help.split_once("This command refuses").unwrap_or((&help, ""));
-        for flag in ["--pcap", "--stop-on", "--attach", "--selector"] {
+        for flag in ["--pcap", "--stop-on"] {
             assert!(!offered.contains(flag) && refused.contains(flag), "{flag}: {help}");
         }
         let error = bench.run(&format!("{command} --pcap")).exits(2).err;

@@ -5,7 +5,7 @@ use splitbrain_protocols::registry::ProtocolKind;
 use std::collections::BTreeSet;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-const README: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/protocols.md");
+const README: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/protocols/README.md");
 
 /// Runs a simulation, and returns its verdicts.
 fn simulate(bench: &Bench, arguments: &str) -> serde_json::Value {
@@ -118,7 +118,7 @@ fn the_named_checker_finds_each_mutant() {
     } else {
         assert!(
             known == tables,
-            "run this test with UPDATE=1, and review docs/reference/protocols.md:\n{tables}"
+            "run this test with UPDATE=1, and review workloads/protocols/README.md:\n{tables}"
         );
     }
 }

@@ -6,7 +6,6 @@ pub mod failovers;
 pub mod lease;
 pub mod ledger;
 pub mod machines;
-pub mod manual;
 pub mod outcomes;
 pub mod pty;
 pub mod server;

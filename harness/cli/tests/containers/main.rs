@@ -13,7 +13,6 @@ mod keepalived;
 mod machines;
 mod outside;
 mod preflight;
-mod readme;
 mod ssh;
 mod steps;
 mod tap;

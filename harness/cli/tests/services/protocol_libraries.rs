@@ -1,13 +1,13 @@
-//! Builds the examples in PROTOCOL.md, and tests the protocol libraries for Go, Java and Python with them.
+//! Builds the examples of the protocol libraries for Go, Java and Python, and tests the libraries with them.
 use crate::common::{self, Bench, Ran};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 
-const PROTOCOL: &str = include_str!("../../../../workloads/examples/PROTOCOL.md");
+const PROTOCOL: &str = include_str!("../../../../workloads/clients/protocol/README.md");
 
-/// Returns the first code block of PROTOCOL.md with this language, and the commands in the block after it.
+/// Returns the first code block of their README with this language, and the commands in the block after it.
 fn example(language: &str) -> (&'static str, Vec<&'static str>) {
     let mut blocks = PROTOCOL.split("```").skip(1).step_by(2);
     let code = blocks
@@ -50,7 +50,7 @@ fn check(language: &str, file: &str, number: u8) {
     check_errors(shell(&format!("exec {program}")), number);
 }
 
-/// Checks the table of errors in `docs/reference/client-libraries.md`. The test replaces Redis and the storage.
+/// Checks which errors give `fail`, and which give `info`. The test replaces Redis and the storage.
 fn check_errors(mut command: Command, number: u8) {
     let [_, _, high, low] = std::process::id().to_be_bytes();
     let ip = Ipv4Addr::new(127, high | 0x80, low, number);

@@ -9,10 +9,10 @@ use std::num::NonZeroU16;
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct Client {
-    /// [Address](#urls) of the database.
+    /// [Address](shapes.md#clients) of the database.
     pub url: String,
     /// Hosts or compose services beside which clients run, separated by commas. Default: [see
-    /// below](#where-clients-run).
+    /// below](shapes.md#clients).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
     /// Number of further hosts `client1`, `client2`, ... that run only clients; not with your own containers or pods.
@@ -40,7 +40,7 @@ pub struct Client {
     /// Whether the data of the run stays in the database.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep: Option<bool>,
-    /// [HTTP](#http): request that stores `{value}`; optional in the workload `register`.
+    /// [HTTP](shapes.md#clients): request that stores `{value}`; optional in the workload `register`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write: Option<String>,
     /// HTTP: request that returns all stored numbers; optional in the workload `register`.

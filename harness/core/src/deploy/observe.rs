@@ -55,7 +55,7 @@ pub struct Observe {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
     /// Kubernetes Lease as `"NAMESPACE/NAME"`; the host that `holderIdentity` names leads; needs `kubectl`, except
-    /// with `servers = "kubernetes"` and in [attached pods](../guides/kubernetes.md#signals).
+    /// with `servers = "kubernetes"` and in [attached pods](../guides/kubernetes.md#attach-to-a-workload).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<String>,
     /// Condition that holds on the page of a leader. Default: required with `url` and `command`.
@@ -81,13 +81,13 @@ pub struct Observe {
     /// [`init`](init.md).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub survey: bool,
-    /// Regular expression for the line at the start of a [job](keys.md#jobs); the group `key` names the job.
+    /// Regular expression for the line at the start of a [job](shapes.md#jobs); the group `key` names the job.
     #[serde(skip_serializing_if = "is_default")]
     pub job: Option<String>,
     /// Regular expression for the line at the end of a job, also with the group `key`.
     #[serde(skip_serializing_if = "is_default")]
     pub finished: Option<String>,
-    /// Table that says where a page names the [keys](keys.md#keys); `leader` and `epoch` then read the entry of each
+    /// Table that says where a page names the [keys](shapes.md#keys); `leader` and `epoch` then read the entry of each
     /// key.
     #[serde(skip_serializing_if = "is_default")]
     pub key: Option<KeySelector>,
@@ -98,26 +98,26 @@ pub struct Observe {
     /// With `survey`: further [probes](init.md#probes), as the text of their file.
     #[serde(skip_serializing_if = "is_default")]
     pub probes: Option<String>,
-    /// [Virtual address](observation.md#state-of-the-machine); a host leads while it has this address.
+    /// [Virtual address](evidence.md#signals); a host leads while it has this address.
     #[serde(skip_serializing_if = "is_default")]
     pub address: Option<IpAddr>,
     /// With `address`: TCP port that must accept connections, or else nobody answers at the address.
     #[serde(skip_serializing_if = "is_default")]
     pub port: Option<u16>,
-    /// Whether the signal is [state of the machine](observation.md#state-of-the-machine), which is also observed while
+    /// Whether the signal is [state of the machine](evidence.md#signals), which is also observed while
     /// the program is dead or paused. Default: `true` for `address`, and for a `command` that starts with `ip`,
     /// `ifconfig`, `findmnt` or `mountpoint`.
     #[serde(skip_serializing_if = "is_default")]
     pub outlives: Option<bool>,
-    /// Regular expression for the [requests](writes.md) that only a leader may send, or a list of them; the optional
-    /// groups are `key`, `job` and `token`; it needs no other source, and can be combined with every source.
+    /// Regular expression for the [requests](evidence.md#writes) that only a leader may send, or a list of them; the
+    /// optional groups are `key`, `job` and `token`; it needs no other source, and can be combined with every source.
     #[serde(skip_serializing_if = "is_default")]
     pub writes: Option<WritePatterns>,
-    /// With turns: regular expression for the request or the line with which a [turn](turns.md#turns) begins; the
+    /// With turns: regular expression for the request or the line with which a [turn](shapes.md#turns) begins; the
     /// optional group is `key`.
     #[serde(skip_serializing_if = "is_default")]
     pub begins: Option<String>,
-    /// With the shape `once`: regular expression for the line after [the start](turns.md#work-at-the-start). Default:
+    /// With the shape `once`: regular expression for the line after [the start](shapes.md#turns). Default:
     /// the program exits with 0.
     #[serde(skip_serializing_if = "is_default")]
     pub started: Option<String>,
@@ -192,8 +192,8 @@ pub struct Effects {
     pub on: Option<String>,
     /// Prints one row for each write, in the order of the resource: `WRITER`, or `WRITER TOKEN`.
     pub command: String,
-    /// Meaning of the fields of each row: `writer`, `token`, [`key`](keys.md#keys) or [`job`](keys.md#jobs). Default:
-    /// the writer, and optionally the token.
+    /// Meaning of the fields of each row: `writer`, `token`, [`key`](shapes.md#keys) or [`job`](shapes.md#jobs).
+    /// Default: the writer, and optionally the token.
     #[serde(default, skip_serializing_if = "is_default")]
     pub columns: Option<Vec<Column>>,
 }
@@ -226,7 +226,7 @@ pub struct WorkloadCommands {
     /// Whether only hosts that believe that they lead run `write`.
     #[serde(default, rename = "leader-only", skip_serializing_if = "std::ops::Not::not")]
     pub is_leader_only: bool,
-    /// For `workload = "register"`: stores `{value}` in a register; the run then has [clients](clients.md#commands).
+    /// For `workload = "register"`: stores `{value}` in a register; the run then has [clients](shapes.md#clients).
     #[serde(default, skip_serializing_if = "is_default")]
     pub set: Option<String>,
     /// Prints the register, or nothing if it is empty.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Connection"))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(super) struct ConnectionKeys {
-    /// `reset`, `blackhole`, `drop-reply` or `hold`; see [connection faults](faults.md#connection-faults). Default:
+    /// `reset`, `blackhole`, `drop-reply` or `hold`; see [connection faults](faults.md#connections). Default:
     /// `"reset"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     mode: Option<ConnectionMode>,
@@ -22,7 +22,7 @@ pub(super) struct ConnectionKeys {
     /// `oldest`, `newest`, `random` or `all` of the matching connections. Default: `"oldest"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     which: Option<WhichConnection>,
-    /// `requests`, instead of `mode` and `which`: [requests of the target fail](faults.md#requests-that-fail) with
+    /// `requests`, instead of `mode` and `which`: [requests of the target fail](faults.md#connections) with
     /// `"429"`, `"500"`, `"503"` or `"read-only"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     answer: Option<Answer>,

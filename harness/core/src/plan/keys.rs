@@ -22,9 +22,9 @@ pub struct Written {
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(feature = "schema", schemars(extend("pattern" = "^([a-z][a-z0-9-]{0,39})?$", "default" = "")))]
     pub name: Option<String>,
-    /// System to test as `NAME` or [`NAME@VERSION`](../guides/versions.md#any-version), see `splitbrain list systems`,
-    /// or the path of a [definition](definitions.md) (`--system`). Default: `"raft"`, or `"candidate"` if `[deploy]`
-    /// describes a program.
+    /// System to test as `NAME` or [`NAME@VERSION`](systems.md#versions), see `splitbrain list systems`, or the path of
+    /// a [definition](systems.md#definitions) (`--system`). Default: `"raft"`, or `"candidate"` if `[deploy]` describes
+    /// a program.
     #[serde(skip_serializing_if = "is_default")]
     pub system: Option<String>,
     /// `sim`, `local`, `docker`, `kubernetes`, `ssh`, `vagrant` or `compose` (`--env`); `compose` is the default of a
@@ -73,21 +73,21 @@ pub struct Written {
     #[serde(skip_serializing_if = "is_default")]
     pub upgrade_to: Option<String>,
     /// Whether [each candidate must take over](promises.md#standbys) at the end (`--check-standbys`). Default: `true`
-    /// in a search; otherwise `false`.
+    /// in `test` and `search` without `--faults`; otherwise `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub check_standbys: Option<bool>,
-    /// Whether a fault that removes the leader lasts [until another replica leads](scenarios.md#takeovers). Default:
-    /// `true` in a scenario on real hosts; otherwise `false`.
+    /// Whether a fault that removes the leader lasts [until another replica leads](scenarios.md#the-scorecard).
+    /// Default: `true` in a scenario on real hosts; otherwise `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub await_takeover: Option<bool>,
     /// Name of the scenario whose faults the script has. Only reports use it. Default: none.
     #[serde(skip_serializing_if = "is_default")]
     pub from_scenario: Option<String>,
-    /// Numbers of the episodes whose faults end [after a clean takeover](scenarios.md#waits). Default: none.
+    /// Numbers of the episodes whose faults end [after a clean takeover](scenarios.md#the-scorecard). Default: none.
     #[serde(skip_serializing_if = "is_default")]
     pub end_early: Option<Vec<u32>>,
-    /// Highest mean speed of a run that [skips idle time](../guides/speed.md): 1 to 100, or `"auto"` (`--speed`).
-    /// Default: `"auto"` in `init`, `test`, `search`, `shrink` and `bisect`; otherwise `1`.
+    /// Highest mean speed of a run that [skips idle time](scenarios.md#skipped-time): 1 to 100, or `"auto"`
+    /// (`--speed`). Default: `"auto"` in `init`, `test`, `search`, `shrink` and `bisect`; otherwise `1`.
     #[serde(skip_serializing_if = "is_default")]
     pub speed: Option<Speed>,
     /// Time of the faults phase until which the run has real speed. Default: `speed` applies from the start.
@@ -113,7 +113,7 @@ pub struct Written {
     /// Table that describes your own program, see [its reference](deploy.md).
     #[serde(skip_serializing_if = "is_default")]
     pub deploy: Deploy,
-    /// Table with a copy of the system's [definition](definitions.md#stored-runs), which Splitbrain adds.
+    /// Table with a copy of the system's [definition](systems.md#definitions), which Splitbrain adds.
     #[serde(skip_serializing_if = "is_default")]
     pub definition: Option<Definition>,
     /// Table of the [settings for containers](#docker).
@@ -143,7 +143,7 @@ pub struct Written {
     expecting = "the table [faults]"
 )]
 pub struct WrittenFaults {
-    /// Any [kinds of fault](faults.md#kinds) except those that need a script; a run without a plan file uses
+    /// Any [kinds of fault](faults.md) except those that need a script; a run without a plan file uses
     /// `partition`, `kill` and `pause` (`--faults`).
     #[serde(skip_serializing_if = "is_default", deserialize_with = "random_kinds")]
     #[cfg_attr(feature = "schema", schemars(extend("default" = [])))]

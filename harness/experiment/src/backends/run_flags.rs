@@ -182,7 +182,7 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         SingleValue("BOOL"),
         |keys, text| parse(text, &mut keys.check_standbys),
         "At the end, kill one leader after the other, and name each candidate that does not take over [default: \
-         true in `test` and `search`, otherwise false]",
+         true in `test` and `search` without --faults, otherwise false]",
     ),
     flag(
         "speed",

@@ -23,7 +23,7 @@ command = \"psql -h s1 -U postgres -Atc 'select host from jobs order by id'\"
 If any replica may do the work, but only once for each period or order, print that value instead, and add:
 columns = [\"job\"]";
 const INVARIANTS: &str = "\
-The best evidence is your own data. Each query must return no row (`splitbrain man turns`).
+The best evidence is your own data. Each query must return no row (`splitbrain man invariants`).
 [deploy.invariants]
 balance = \"SELECT * FROM account WHERE balance < 0\"";
 const MAX_DROPPED: usize = 5;
@@ -45,7 +45,7 @@ impl Discovery {
             table.retain(|_, value| value.as_str() != Some(""));
         }
         let mut text = Document::default();
-        text.comment("`splitbrain man deploy` explains the keys.");
+        text.comment("`splitbrain man plan` explains the keys.");
         text.comment(&self.duration(draft));
         if plan.options.get("recovery") != draft.options.get("recovery") {
             text.comment(

@@ -1,4 +1,4 @@
-//! The observer of a replica, with the rules and the times of docs/reference/observation.md.
+//! The observer of a replica, with the rules and the times of docs/reference/evidence.md.
 use crate::agenda::{Agenda, Step, name};
 use crate::case::{MAX_KEYS, Shape, Signal, Work};
 use crate::program::Program;

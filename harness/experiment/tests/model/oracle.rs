@@ -1,6 +1,13 @@
 //! Says from the truth alone which harm a run has, and which sources of evidence can show it.
 //!
-//! The limits here are those of any observer. Each one is stated in docs/internals/testing.md.
+//! It demands nothing that an observer cannot know:
+//!
+//! - Double work must last for ten units of work and 0.5 s, and two leaders for 1 s. Both must begin at least one unit
+//!   and 0.5 s before the end of the run. A figure may fall short by the time of its proof.
+//! - An event can be 0.25 s late, and a kill can drop the last line.
+//! - Only a witness shows a second grant, a lock that outlasts a clock jump, or that a leader needs the server that is
+//!   down. A connection fault cuts a leader off only if a session or missing renewals show this.
+//! - A server of which the plan knows only the command may have no part in the election.
 use crate::case::{Case, Mistake, Server, Shape};
 use crate::truth::{Done, Replicas, Span, State, Truth};
 use splitbrain_core::Nanos;

@@ -121,7 +121,7 @@ pub struct Scenario {
     pub incident: String,
     /// Kind of fault that can excuse two leaders in this scenario, whatever the plan promises.
     pub excuse: Option<FaultKind>,
-    /// Whether only a search that goes on after its scorecard has the time for the scenario, unless it is named.
+    /// Whether the scenario runs after the others of its rank.
     #[serde(default)]
     pub deep: bool,
     /// Scenarios with a lower rank run earlier, and those without one last.

@@ -1,4 +1,4 @@
-//! The file `client.toml` describes a candidate program that uses a third-party library. `docs/internals/extending.md`
+//! The file `client.toml` describes a candidate program that uses a third-party library. `docs/reference/systems.md`
 //! describes its keys.
 use serde::Deserialize;
 use splitbrain_core::Guarantee;

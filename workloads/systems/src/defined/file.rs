@@ -1,4 +1,4 @@
-//! Parses and checks the file of a definition. `docs/reference/definitions.md` describes its keys.
+//! Parses and checks the file of a definition. `docs/reference/systems.md` describes its keys.
 use super::{DefinedSystem, programs};
 use crate::custom::{CustomSystem, RESERVED_OPTIONS};
 use crate::services::Selection;

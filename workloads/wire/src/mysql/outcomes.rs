@@ -1,6 +1,9 @@
 //! What the results and errors of MySQL mean for statements and their transaction.
 //!
 //! Each result says whether a transaction is open. An error does not, and some errors roll the transaction back.
+//!
+//! Caveat: no answer names the engine of a table, so each table is taken to have transactions. MyISAM can keep rows of
+//! a statement that has failed, and does not wait for a commit.
 
 use super::prepared::number;
 use crate::cursor::{Cursor, decimal};

@@ -13,7 +13,7 @@
 //!
 //! Only `capture`, `backlog` and the [`relay`] touch the machine.
 //! Whatever has the bytes of a connection can use a [`Conversation`].
-//! The text of a request never leaves this module.
+//! Except for `init`, the text of a request never leaves this module.
 //!
 //! Caveats: the tap sees incoming packets before the firewall, so it can see an answer that the program never gets. It
 //! sees outgoing packets after the firewall and after netem. It cannot tell the programs of a host apart.
