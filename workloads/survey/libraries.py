@@ -48,6 +48,8 @@ def read(folder: Path) -> Library:
     for judgement in library.judgements:
         if not (judgement.get("cause") and judgement.get("why") and judgement.get("is") in VERDICTS):
             raise SurveyError(f"{path}: a judgement needs `cause`, `why`, and `is` as one of {', '.join(VERDICTS)}")
+        if judgement["is"] == "bug" and "title" not in judgement:
+            raise SurveyError(f"{path}: the judgement of a bug needs a `title`")
     return library
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the scorecard of each surveyed library, or generates the page of the survey."""
+"""Runs the scorecard and a search on the surveyed libraries, or generates the tables of the findings."""
 
 import argparse
 import os
@@ -8,9 +8,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-import applications_page
 import page
-from libraries import APPLICATIONS, HERE, SurveyError, select
+from libraries import HERE, SurveyError, select
 from running import Survey
 
 
@@ -18,12 +17,13 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     mode = parser.add_mutually_exclusive_group(required=True)
     mode.add_argument("splitbrain", nargs="?", metavar="SPLITBRAIN", help="path of the program splitbrain")
-    mode.add_argument("--page", action="store_true", help="write the pages in docs/results from the stored results")
-    mode.add_argument("--check", action="store_true", help="fail if a page is stale")
+    mode.add_argument("--page", action="store_true", help="write the tables of docs/results/findings.md")
+    mode.add_argument("--check", action="store_true", help="fail if these tables are stale")
     parser.add_argument("names", nargs="*", metavar="NAME", help="folders of the libraries [default: all]")
     parser.add_argument("--work", type=Path, metavar="DIR", help="folder for builds and runs [default: a new one]")
     parser.add_argument("--init", action="store_true", help="let `init` write each plan again")
     parser.add_argument("--only-init", action="store_true", help="the same, without the scorecard")
+    parser.add_argument("--search", metavar="TIME", help="search for this time after each scorecard, such as 30s")
     parser.add_argument("--jobs", metavar="N", help="runs of a scorecard at the same time")
     parser.add_argument("--speed", metavar="N", help="speed of the time in a scorecard [default: auto]")
     return parser.parse_args()
@@ -38,7 +38,7 @@ def run(arguments: argparse.Namespace) -> None:
         raise SurveyError("--work must be outside the checkout")
     with_init = arguments.init or arguments.only_init
     flags = [f"--{name}={value}" for name in ("jobs", "speed") if (value := getattr(arguments, name))]
-    survey = Survey(os.path.abspath(program), work, with_init, not arguments.only_init, flags)
+    survey = Survey(os.path.abspath(program), work, with_init, not arguments.only_init, arguments.search, flags)
     failed = []
     for number, library in enumerate(libraries, 1):
         print(f"[{number}/{len(libraries)}] {library.about['name']} {library.about['version']}", flush=True)
@@ -56,14 +56,12 @@ def main() -> None:
     arguments = parse()
     if arguments.splitbrain is not None:
         return run(arguments)
-    everything = select([])
-    libraries = [it for it in everything if it.folder.parent != APPLICATIONS]
-    pages = {page.PAGE: page.generate(libraries), applications_page.PATH: applications_page.generate(everything)}
-    for path, text in pages.items():
-        if arguments.page:
-            path.write_text(text)
-        elif not path.exists() or path.read_text() != text:
-            raise SurveyError(f"docs/results/{path.name} is stale: run workloads/survey/survey.py --page")
+    old = page.PAGE.read_text()
+    new = page.updated(old, select([]))
+    if arguments.page:
+        page.PAGE.write_text(new)
+    elif new != old:
+        raise SurveyError(f"docs/results/{page.PAGE.name} is stale: run workloads/survey/survey.py --page")
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ go 1.26.8
 
 require (
 	github.com/bsm/redislock v0.10.0
-	github.com/redis/go-redis/v9 v9.24.0
+	github.com/redis/go-redis/v9 v9.24.1
 )
 
 require (
