@@ -11,7 +11,7 @@ PLAN, RESULT = "splitbrain.toml", "result.json"
 REQUIRED = ("name", "language", "version", "kind", "server", "docs", "timers", "build", "init", "by-hand", "setting")
 KINDS = ("lock", "election", "scheduler", "application", "operator", "daily")
 APPLICATIONS = HERE / "applications"
-VERDICTS = ("bug", "limit", "unknown")
+VERDICTS = ("bug", "limit", "false-alarm", "unknown")
 
 Table = dict[str, Any]
 

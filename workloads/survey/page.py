@@ -10,6 +10,7 @@ ROOT = HERE.parents[1]
 PAGE = ROOT / "docs/results/findings.md"
 FOUND_IN_CORPUS = ROOT / "workloads/corpus/found.toml"
 EARLIER = ("known", "partly-known")
+LABELS = {"bug": "**{}**", "limit": "{}", "false-alarm": "{} (false alarm)", "unknown": "{} (undecided)"}
 
 
 def updated(page: str, libraries: list[Library]) -> str:
@@ -56,18 +57,19 @@ def hunt_row(library: Library) -> list[str]:
 
 
 def findings(library: Library) -> list[str]:
-    """Names the judgement of each cause, and of each failing row without a cause. Bugs are bold."""
+    """Names the judgement of each cause, of each failing row without a cause, and of what only the search shows."""
     card = library.result["scorecard"]
     causes = [cause for cause in card["causes"] if cause["kind"] != "advice"]
     explained = {row for cause in causes for row in cause["rows"]}
     rows = [row for result in ("violation", "hazard") for row in card["rows"].get(result, []) if row not in explained]
+    rows += ["search"] if any(it["cause"] == "search" for it in library.judgements) else []
     labels = []
     for name in [cause["name"] for cause in causes] + rows:
         names = {name, name.partition("/")[0]}
         judgements = [it for it in library.judgements if names & {it["cause"], *it.get("also", [])}]
         if not judgements:
             raise SurveyError(f"{library.folder}/library.toml has no judgement of `{name}`")
-        labels += [f"**{it['cause']}**" if it["is"] == "bug" else it["cause"] for it in judgements]
+        labels += [LABELS[it["is"]].format(it["cause"]) for it in judgements]
     return list(dict.fromkeys(labels))
 
 
