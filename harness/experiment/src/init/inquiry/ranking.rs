@@ -61,7 +61,8 @@ pub(super) fn sort_jobs<T>(statements: &mut [T], message_of: impl Fn(&T) -> Stri
 }
 
 /// Returns `true` if a later line names the same jobs. `own` then creates or begins a job, or counts its attempts. A
-/// correct program repeats these after a crash. A line that says "finished" ends a job instead of replacing its start.
+/// correct program repeats these after a crash. It may also repeat a write that only sets a value, such as the time of
+/// the next job. A line that says "finished" ends a job instead of replacing its start.
 fn is_attempt(own: &Activity, all: &[Activity]) -> bool {
     let is_result = |activity: &&Activity| {
         let pattern = activity.track.regex.as_str();
@@ -73,7 +74,13 @@ fn is_attempt(own: &Activity, all: &[Activity]) -> bool {
             && activity.is_convincing()
             && !is_other
     };
-    let is_weak = own.track.is_line || own.track.example().starts_with("INCR ");
+    // Beside the lines of its jobs, a script that all workers call in turn belongs to their queue.
+    if own.is_turn && own.track.example().starts_with("EVAL") {
+        return all
+            .iter()
+            .any(|line| line.track.is_line && line.is_pooled() && line.is_convincing());
+    }
+    let is_weak = !own.track.adds() || own.track.example().starts_with("INCR ");
     let Some(jobs) = own.values.first().filter(|_| is_weak && own.is_pooled()) else {
         return false;
     };

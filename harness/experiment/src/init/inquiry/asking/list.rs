@@ -105,16 +105,19 @@ fn distinct_work<'l, 'a>(all: &'l [Activity<'a>], service_recording: ServiceReco
     }
     // A framework sends many writes of one sort, which must leave room for the other sorts.
     let mut promote = |is_wanted: fn(&Activity) -> bool, place: usize| {
-        let best = listed
-            .iter()
-            .position(|activity| is_wanted(activity) && activity.is_convincing());
+        let best = listed.iter().position(|activity| is_wanted(activity));
         let place = place.max(listed.iter().take_while(|activity| activity.twice().is_some()).count());
         if let Some(best) = best.filter(|best| *best > place) {
             listed[place..=best].rotate_right(1);
         }
     };
-    promote(|activity| activity.behaviour == Behaviour::Pool, BEFORE_LINES - 1);
-    promote(|activity| activity.track.is_line, BEFORE_LINES);
+    let is_pool = |activity: &Activity| activity.behaviour == Behaviour::Pool && activity.is_convincing();
+    promote(is_pool, BEFORE_LINES - 1);
+    promote(
+        |activity| activity.track.is_line && activity.is_convincing(),
+        BEFORE_LINES,
+    );
+    promote(|activity| activity.track.is_line, BEFORE_ELECTIONS);
     listed
 }
 

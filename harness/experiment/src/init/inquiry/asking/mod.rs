@@ -250,6 +250,8 @@ impl Asking {
         let has_trial = has_trial(trial, ripe, view, setting);
         let has_nothing = trial.signals().is_empty() && !trial.is_hopeless(view, setting);
         let may_ripen = has_writes || best_work(&all).is_some() || has_nothing;
+        // With writes but no work yet, the job may come only once a minute.
+        let is_over = is_over && (!has_writes || waited > setting.patience * 3 + LONG_WATCH);
         if ripe.is_none() && !has_trial && may_ripen && !is_over {
             return;
         }

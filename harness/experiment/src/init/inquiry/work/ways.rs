@@ -14,7 +14,7 @@ use splitbrain_core::steps::StepEvent;
 use splitbrain_core::turns::{DONE_LINE, WorkShape};
 use splitbrain_core::writes::WriteProtocol;
 use splitbrain_core::{Name, Nanos};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Failure timeout of a lock whose server states no lease.
 pub const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
@@ -223,38 +223,45 @@ fn preceding_read(own: &Activity, service_recording: ServiceRecording) -> Option
     ))
 }
 
-/// Returns the lines that occur once in each turn, in their order, and whether each one precedes the work.
+/// Returns the lines that occur once in each turn, in their order: those before the work, or else those after it. It
+/// compares the samples of each replica apart, because the turns of a program with a bug can overlap.
 fn lines_of_turns(
-    turns: &[Turn],
     own: &Activity,
     all: &[Activity],
+    is_before: bool,
     service_recording: ServiceRecording,
-) -> Vec<(String, bool)> {
-    let lines = all.iter().filter(|activity| {
-        activity.track.is_line && !activity.track.is_variant && !activity.is_error && activity.id != own.id
-    });
-    let is_once_each = |line: &&Activity| {
-        let fits = |(sample, turn): (&&Sample, &Turn)| {
-            sample.host == turn[0].host && surroundings(turn, own).contains(&sample.time)
-        };
-        line.fault_free(service_recording).len() == turns.len()
-            && line.fault_free(service_recording).iter().zip(turns).all(fits)
+) -> Vec<String> {
+    let work = own.fault_free(service_recording);
+    let is_beside = |line: &Sample, work: &Sample| {
+        let distance = line.time.max(work.time) - line.time.min(work.time);
+        line.host == work.host && (line.time < work.time) == is_before && distance * 4 <= own.period
     };
-    let mut lines: Vec<_> = lines
-        .filter(|line| line.track.regex.captures_len() == 1)
-        .filter(is_once_each)
-        .collect();
+    let is_once_each = |activity: &&Activity| {
+        let lines = activity.fault_free(service_recording);
+        let has_one = |work: &&Sample| lines.iter().filter(|line| is_beside(line, work)).count() == 1;
+        work.iter().all(has_one) && lines.iter().all(|line| work.iter().any(|work| is_beside(line, work)))
+    };
+    let is_plain = |line: &&Activity| {
+        let track = line.track;
+        track.is_line && !track.is_variant && !line.is_error && track.regex.captures_len() == 1 && line.id != own.id
+    };
+    let mut lines: Vec<_> = all.iter().filter(is_plain).filter(is_once_each).collect();
     lines.sort_by_key(|line| line.samples[0].time);
-    let precedes = |line: &Activity| {
-        line.samples
-            .iter()
-            .zip(turns)
-            .all(|(sample, turn)| sample.time < turn[0].time)
+    lines.iter().map(|line| line.track.regex.to_string()).collect()
+}
+
+/// Like [`turns`], but rare turns whose work interleaves count as one: the replicas have run the same task at once.
+fn intended_turns<'l, 'a>(own: &'l Activity<'a>, service_recording: ServiceRecording) -> Vec<Turn<'l, 'a>> {
+    let is_close = |a: &&Sample, b: &&Sample| (b.time - a.time) * 8 < own.period;
+    let rounds: Vec<_> = own.fault_free(service_recording).chunk_by(is_close).collect();
+    let is_one_turn = |round: &Turn| {
+        let hosts: BTreeSet<_> = round.iter().map(|sample| sample.host).collect();
+        hosts.len() == 1 || round.chunk_by(|a, b| a.host == b.host).count() > hosts.len()
     };
-    lines
-        .iter()
-        .map(|line| (line.track.regex.to_string(), precedes(line)))
-        .collect()
+    match own.period > RARE && rounds.iter().all(is_one_turn) {
+        true => rounds,
+        false => turns(own, service_recording),
+    }
 }
 
 /// Returns `true` if the other replicas were refused at each turn. Each one then has its own timer, and the lock only
@@ -279,18 +286,15 @@ fn is_contested(turns: &[Turn], own: &Activity, service_recording: ServiceRecord
 /// Returns the keys for turns of `own`. The table has `begins`, and in `work` the line that counts the turns if one
 /// turn repeats the work.
 pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceRecording) -> (Way, Observe) {
-    let turns = turns(own, service_recording);
-    let lines = lines_of_turns(&turns, own, all, service_recording);
+    let turns = intended_turns(own, service_recording);
     let repeats = turns.iter().any(|turn| turn.len() > 1);
-    let first_line = lines.iter().rfind(|line| line.1);
-    let counter = lines
-        .iter()
-        .find(|line| !line.1)
-        .filter(|_| repeats && !own.track.is_line);
+    let first_line = lines_of_turns(own, all, true, service_recording).pop();
+    let counter = lines_of_turns(own, all, false, service_recording).into_iter().next();
+    let counter = counter.filter(|_| repeats && !own.track.is_line);
     let is_promised = (!repeats || counter.is_some()) && !is_contested(&turns, own, service_recording);
     let period = period(&turns, own).filter(|_| is_promised);
     let read = preceding_read(own, service_recording).filter(|_| !own.track.is_line);
-    let begins = read.or(first_line.filter(|_| own.period > RARE).map(|line| line.0.clone()));
+    let begins = read.or(first_line.filter(|_| own.period > RARE));
     let locks: Vec<_> = service_recording
         .view
         .grants()
@@ -308,7 +312,7 @@ pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceReco
         period,
         timeout: lease.unwrap_or(unstated),
     };
-    let work = counter.filter(|_| period.is_some()).map(|(pattern, _)| pattern.clone());
+    let work = counter.filter(|_| period.is_some());
     (
         way,
         Observe {
