@@ -126,6 +126,8 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     let fact = match catch.fault.disturbance {
         _ if lock.is_some() && !keep_failing && !super::grants::all_expire(course) => Fact::CrashedInLock,
         _ if catch.fault.then.is_some() => return None,
+        // With a free lock, the crash has left nothing that keeps a standby from leading.
+        Disturbance::Crash if course.shape.has_leaders() && super::grants::was_free(course, anomaly.to) => return None,
         Disturbance::Crash if is_vacancy && earlier?.may_change() => Fact::CrashedBetweenSteps,
         Disturbance::NoAnswer if request.reads => (follows && is_own).then_some(Fact::WentOnWithoutAnswer)?,
         Disturbance::NoAnswer if (is_vacancy && !has_lasting_lock) || (follows && is_own) => Fact::HarmedByLostAnswer,

@@ -510,20 +510,30 @@ fn a_sketch_draws_double_work_from_the_return_of_the_old_leader() {
     );
 }
 
+fn harm(fact: Fact) -> Reading {
+    let clue = Clue {
+        is_harm: true,
+        ..Clue::new(fact, "c1".parse().unwrap())
+    };
+    Reading {
+        clues: vec![clue],
+        ..Reading::default()
+    }
+}
+
+#[test]
+fn a_late_answer_is_no_cause_if_the_work_outlasts_each_lost_lock() {
+    let late = harm(Fact::ActedOnLateAnswer);
+    let beyond = harm(Fact::WorkedBeyondLock);
+    let found = diagnose(&[("steps/late", &late), ("leader-is-isolated", &beyond)]);
+    let found: Vec<_> = found.iter().map(|own| (own.name.as_str(), own.rows.len())).collect();
+    assert_eq!(found, [("work-outlasts-lock", 2)]);
+}
+
 #[test]
 fn a_lost_answer_is_no_cause_of_harm_that_a_scenario_shows_too() {
-    let reading = |facts: &[Fact]| {
-        let clue = |fact: &Fact| Clue {
-            is_harm: true,
-            ..Clue::new(*fact, "c1".parse().unwrap())
-        };
-        Reading {
-            clues: facts.iter().map(clue).collect(),
-            ..Reading::default()
-        }
-    };
-    let lost = reading(&[Fact::HarmedByLostAnswer]);
-    let idle = reading(&[Fact::HeldWithoutWork]);
+    let lost = harm(Fact::HarmedByLostAnswer);
+    let idle = harm(Fact::HeldWithoutWork);
     for (row, cause) in [("steps/late", "assumes-failure"), ("leader-flaps", "worker-dies")] {
         let found = diagnose(&[("steps/unanswered", &lost), (row, &idle)]);
         let found: Vec<_> = found.iter().map(|own| (own.name.as_str(), own.rows.len())).collect();
