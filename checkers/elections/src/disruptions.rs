@@ -1,7 +1,8 @@
 //! Finds the leaders of members that were deposed although they ran, and reached a majority in their whole reigns.
 //!
 //! Two or more of these during one cut of links are one finding: the leadership moves back and forth. With a quorum,
-//! a single one is a finding if it follows the return of another member.
+//! a single one is a finding if it follows the return of another member. If the leadership also moves before the first
+//! fault, no fault is blamed.
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::facts::{Fact, fact, name_of};
 use crate::fault_sizes::{aftermath, notice_time};
@@ -10,7 +11,7 @@ use crate::quorum::has_majority;
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::belief::{ReignEndReason, ReignInterval};
-use splitbrain_core::event::Position;
+use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::{Action, Guarantee, Name, Nanos, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -19,6 +20,9 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     applies: |header| crate::is_declared(header, Guarantee::Convergence),
     new: || Box::new(AtEnd(judge)),
 };
+
+/// Fewer changes without a fault can follow from one stall of the machine.
+const MIN_UNPROVOKED: usize = 4;
 
 /// Returns the host and the end of `reign`, if no fault gave it a reason to end.
 fn needless_end(reign: &ReignInterval, state: &State) -> Option<(Name, Position)> {
@@ -49,6 +53,15 @@ fn tell(ends: &[(Name, Position)], title: String) -> Fact {
     let (hosts, evidence): (Vec<_>, Vec<_>) = ends.iter().copied().unzip();
     let story = ends.iter().take(5).map(sentence).collect();
     fact(Guarantee::Stability, title, story, &evidence, &hosts)
+}
+
+fn unprovoked(ends: &[(Name, Position)], state: &State) -> Option<Fact> {
+    let first_fault = state.fault_log.faults().iter().map(|fault| fault.from).min();
+    let fault_free = state.phases.get(&RunPhase::Faults)?.time..first_fault.unwrap_or(Nanos::MAX);
+    let mut before = ends.to_vec();
+    before.retain(|(_, at)| fault_free.contains(&at.time));
+    let title = format!("the leader changed {} times without a fault", before.len());
+    (before.len() >= MIN_UNPROVOKED).then(|| tell(&before, title))
 }
 
 fn flapping(fault: &LoggedFault, ends: &[(Name, Position)]) -> Option<Fact> {
@@ -89,6 +102,9 @@ fn judge(state: &State) -> Verdict {
     ends.retain(|(_, at)| !state.is_at_end(at.time, Nanos::ZERO));
     // Without a quorum, a member that returns may take the lead by design.
     let has_quorum = crate::is_declared(&state.header, Guarantee::Quorum);
+    if let Some(found) = unprovoked(&ends, state).filter(|_| has_quorum) {
+        return Verdict::new(CHECKER.name, "no leader stayed".to_string(), vec![found.judge(state)]);
+    }
     let of_fault = |fault| flapping(fault, &ends).or_else(|| after_return(fault, &ends, state).filter(|_| has_quorum));
     let facts = state.fault_log.faults().iter().filter_map(of_fault);
     let anomalies: Vec<_> = facts.map(|found| found.judge(state)).collect();

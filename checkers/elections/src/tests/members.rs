@@ -56,3 +56,12 @@ fn a_member_that_returns_should_not_depose_the_leader() {
     let events = "10 n2 elected 1/1; 6200 n2 deposed 1; 6500 n3 elected 9/1";
     hazard(&members(), "stability", &run(events), "deposed the healthy leader n2");
 }
+
+#[test]
+fn a_leader_that_changes_without_a_fault_is_not_blamed_on_a_later_one() {
+    let reign = |n: u64| format!("{} n2 elected {n}/{n}; {} n2 deposed {n};", n * 150, n * 150 + 100);
+    let returned = "900 n3 elected 8/1; 6200 n3 deposed 1; 6500 n2 elected 9/9";
+    let events = |count| run(&format!("{} {returned}", (1..=count).map(reign).collect::<String>()));
+    hazard(&members(), "stability", &events(4), "changed 4 times without a fault");
+    hazard(&members(), "stability", &events(3), "deposed the healthy leader n3");
+}
