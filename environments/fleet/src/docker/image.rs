@@ -158,9 +158,9 @@ pub(super) fn list_by_label(engine: &Engine, label: &str, all: bool) -> Result<V
 
 /// Creates the build context: a tar archive with the Dockerfile.
 fn build_context(labels: &HashMap<String, String>) -> Result<Vec<u8>> {
-    // The labels are the first step, so that the image of an interrupted build also has them.
+    // The labels are the first step, so that each intermediate image has them, also in an interrupted build.
     let labels: String = labels.iter().map(|(key, value)| format!(" {key}={value}")).collect();
-    let dockerfile = DOCKERFILE.replacen("\nRUN ", &format!("\nLABEL {IMAGE}=1{labels}\nRUN "), 1);
+    let dockerfile = DOCKERFILE.replacen("\nARG PACKAGES", &format!("\nLABEL {IMAGE}=1{labels}\nARG PACKAGES"), 1);
     let mut tar = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_size(dockerfile.len() as u64);
