@@ -1,7 +1,7 @@
 """A web service that adds 1 to a balance for each POST, and records the deposit.
 
 With MODE=row-lock, the database orders the deposits. Otherwise, each process has only a lock of its own.
-docs/tutorial/lost-update.md tests both.
+wallet.toml is its plan.
 """
 
 import os

@@ -280,7 +280,7 @@ impl RunArgs {
 pub struct HealArgs {
     /// Plan file that lists remote machines; the command also cleans these machines
     pub plan: Option<PathBuf>,
-    /// Environment of the remote machines to clean: ssh or vagrant [default: ssh if --hosts is given]
+    /// Environment of the remote machines to clean: ssh, vagrant or kubernetes [default: ssh if --hosts is given]
     #[arg(long, visible_alias = "environment")]
     pub env: Option<Environment>,
     /// Also remove the container images that earlier versions of splitbrain have cached

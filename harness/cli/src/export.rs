@@ -26,12 +26,12 @@ const BUNDLES: [(&str, &str, &[&str]); 12] = [
     ),
     (
         "definitions",
-        "the shipped definitions, for `--system FILE`",
+        "the shipped definitions, for `run --system FILE`",
         &["definitions"],
     ),
     (
         "scenarios",
-        "the files of `list scenarios`, for `--scenarios DIR`",
+        "the files of `list scenarios`, for `test --scenarios DIR`",
         &["scenarios"],
     ),
     ("plans", "the plans of `list plans`", &["plans"]),
@@ -57,7 +57,7 @@ const BUNDLES: [(&str, &str, &[&str]); 12] = [
     ),
     (
         "kubernetes",
-        "rights for --env kubernetes, and a Job that runs a matrix",
+        "rights for `run --env kubernetes`, and a Job that runs a matrix",
         &["kubernetes"],
     ),
     ("slurm", "array job that runs a matrix", &["slurm"]),

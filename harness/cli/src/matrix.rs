@@ -78,7 +78,7 @@ pub fn parse_run_flags(words: &[String]) -> Result<Plan, Failure> {
     };
     match parse_command_line(line).map_err(refused)?.command {
         Command::Run { repeat, .. } if repeat.repeat.or(repeat.until_fail).is_some() => Err(Failure::usage_error(
-            "a matrix does not support --repeat and --until-fail: use --seeds",
+            "a matrix does not support `run --repeat` and `run --until-fail`: use --seeds",
         )),
         Command::Run { flags, .. } => plan_flags::plan_from_args(&flags),
         other => unreachable!("the arguments begin with run, but were parsed as {other:?}"),

@@ -406,8 +406,8 @@ pub struct DeployedProgram {
     /// `b.py`, so the names must differ (`--file`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
-    /// Only for the server: TCP ports; the first start of a candidate waits up to 25 s until all servers accept
-    /// connections on them.
+    /// Only for the server: TCP ports; the first start of a candidate waits until all servers accept connections on
+    /// them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<u16>,
     /// Files in the working directory that are copied into the logs of the run; their names must differ.

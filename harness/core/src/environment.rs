@@ -236,7 +236,8 @@ pub struct Ssh {
     /// agent, then of `~/.ssh`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
-    /// File of the known host keys (`--known-hosts`). Default: `"~/.ssh/known_hosts"`.
+    /// File of the known host keys (`--known-hosts`). Default: those of the ssh configuration, or `~/.ssh/known_hosts`
+    /// and `/etc/ssh/ssh_known_hosts`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_hosts: Option<String>,
     /// `check` rejects unknown host keys, and `accept-new` stores them; a changed key is always rejected

@@ -209,7 +209,7 @@ pub static BACKENDS: &[Backend] = &[
                 name: "known-hosts",
                 key: "ssh.known-hosts",
                 values: FlagValueKind::SingleValue("FILE"),
-                help: "ssh: file of known host keys [default: ~/.ssh/known_hosts]",
+                help: "ssh: file of known host keys [default: those that ssh uses]",
             },
             Flag {
                 name: "jump",

@@ -20,7 +20,7 @@ FIRSTS = {
     "first row with a confirmed finding": r"^\S+: (violation|hazard): |^ +(violation|hazard)  ",
     "first cause": r"(^|; )(cause|limit) [a-z-]+( \(not a bug\))?: ",
 }
-ESTIMATE = re.compile(r"^(?:the scorecard runs|\d+ s: \d+ of \d+ rows).* about (\d+) (s|min)")
+ESTIMATE = re.compile(r"^(?:the scorecard begins|\d+ s: \d+ of \d+ rows).* about (\d+) (s|min)")
 
 
 def processor_seconds() -> float:

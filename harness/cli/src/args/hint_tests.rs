@@ -2,15 +2,14 @@
 //!
 //! The messages are the string literals of the product. A flag belongs to the command that stands before it, as in
 //! `splitbrain test --failed` or "`run --repeat`". Otherwise, it belongs to each command that [`READERS`] lists for the
-//! file.
+//! file. A flag that no command has is taken for that of another program.
 use super::Args;
 use clap::{Command, CommandFactory};
 use proc_macro2::{TokenStream, TokenTree};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The commands that print the messages of a file. The first start of a path that matches applies. A message about a
-/// flag that was given needs no entry of its own, because only a command with this flag prints it.
+/// The commands that print the messages of a file. The first start of a path that matches applies.
 const READERS: &[(&str, &[&str])] = &[
     ("checkers/linear/", &["check", "convert"]),
     ("checkers/", &["init", "test", "run", "search", "check"]),
@@ -33,6 +32,7 @@ const READERS: &[(&str, &[&str])] = &[
     ("harness/cli/src/study/fencing", &["run"]),
     ("harness/experiment/src/init", &["init"]),
     ("harness/experiment/src/runs/messages", &["report"]),
+    ("harness/experiment/src/series/common/preparation", &["search"]),
     ("harness/experiment/src/series/matrix", &["matrix"]),
     ("harness/experiment/src/series/search/baseline", &["mutants"]),
     ("harness/experiment/src/series/search/bisect", &["bisect"]),
@@ -43,16 +43,15 @@ const READERS: &[(&str, &[&str])] = &[
     ("", &["test", "run", "search"]),
 ];
 
-/// Programs whose command lines occur in literals.
-const OTHER_PROGRAMS: [&str; 8] = [
-    "docker ",
+/// Starts of the command lines of other programs, which share flags with ours.
+const OTHER_PROGRAMS: [&str; 7] = [
+    "sysctl --load ",
+    "systemctl show ",
+    "docker run ",
     "kubectl ",
     "mariadb-install-db ",
-    "sysctl ",
-    "systemctl ",
     "vagrant halt ",
     "--nounixsocket",
-    "--tlsMode",
 ];
 
 #[test]
@@ -128,14 +127,11 @@ fn refused_flags(program: &Command, message: &str, readers: &[&str]) -> Vec<Stri
         .filter(|word| word.chars().all(char::is_lowercase))
         .count()
         >= 2;
-    if !is_sentence
-        || OTHER_PROGRAMS
-            .iter()
-            .any(|name| message.contains(name) && !message.contains("export docker"))
-    {
+    if !is_sentence || OTHER_PROGRAMS.iter().any(|name| message.contains(name)) {
         return refused;
     }
     let known: BTreeSet<&str> = program.get_subcommands().map(Command::get_name).collect();
+    let is_ours = |flag: &&str| known.iter().any(|command| accepts(program, command, flag));
     // Code in backticks begins with its command, and other text names it after the program.
     for (index, part) in message.split('`').enumerate() {
         let words = part.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
@@ -146,7 +142,7 @@ fn refused_flags(program: &Command, message: &str, readers: &[&str]) -> Vec<Stri
                 named = Some([word]);
             }
             is_command_next = word == "splitbrain";
-            let Some(flag) = word.strip_prefix("--").filter(|flag| !flag.is_empty()) else {
+            let Some(flag) = word.strip_prefix("--").filter(is_ours) else {
                 continue;
             };
             let commands = named.as_ref().map_or(readers, |named| &named[..]);

@@ -144,8 +144,8 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
                 true => "skips idle time".into(),
                 false => format!("takes about {}", scorecard::rough_time(time.into())),
             };
-            let runs = plural(runs as u64, "scenario", "scenarios");
-            line.print_permanent_line(&format!("the scorecard runs {runs}, and {time}"));
+            let runs = plural(runs as u64, "run", "runs");
+            line.print_permanent_line(&format!("the scorecard begins with {runs}, and {time}"));
         }
         Progress::Unconfirmed { scenario, finding, .. } => {
             let colon = if scenario.is_empty() { "" } else { ": " };
@@ -193,7 +193,7 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
             line.print_permanent_line(&format!("restoring the cluster, which has not recovered: {why}"));
         }
         Progress::Busy(processors) => line.print_permanent_line(&format!(
-            "other programs keep {} busy, so fewer runs execute at the same time",
+            "other programs cause a load of {}, so fewer runs execute at the same time",
             plural(processors.round().max(1.0) as u64, "processor", "processors")
         )),
         Progress::Throttled { jobs, .. } => line.print_permanent_line(&format!(

@@ -60,8 +60,8 @@ pub struct Written {
     /// Seed of all random decisions (`--seed`). Default: random.
     #[serde(skip_serializing_if = "is_default")]
     pub seed: Option<u64>,
-    /// Writes per second on each host that believes that it leads; more than 0, and at most 10,000 (`--rate`). Default:
-    /// `20`.
+    /// Writes per second on each host that believes that it leads, or operations of each client of a database or a
+    /// register; more than 0, and at most 10,000 (`--rate`). Default: `20`.
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(feature = "schema", schemars(extend("exclusiveMinimum" = 0, "maximum" = 10000, "default" = 20.0)))]
     pub rate: Option<f64>,

@@ -119,9 +119,9 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         List("TARGETS"),
         |keys, text| parse_list(text, &mut keys.faults.targets),
         "Hosts that faults affect, comma separated: one, minority, majority, all, leader, non-leader, standby, \
-         standbys, old-leader, voter, raft-leader, follower, server-of-leader, role:ROLE, host:NAME; kill and pause \
-         also accept one process, as process:NAME@HOST or process:NAME@leader [default: all targets that are \
-         possible for the kind of fault]",
+         standbys, old-leader, voter, raft-leader, follower, server-of-leader, role:ROLE, host:NAME, leader:KEY; kill \
+         and pause also accept one process, as process:NAME@HOST or process:NAME@leader [default: all targets that \
+         are possible for the kind of fault]",
     ),
     flag(
         "time-limit",
@@ -174,7 +174,7 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         "rate",
         SingleValue("RATE"),
         |keys, text| parse(text, &mut keys.rate),
-        "Number of write requests that each leader receives per second [default: 20]",
+        "Number of write requests per second for each leader, or for each client of a database [default: 20]",
     ),
     flag(
         "check-standbys",

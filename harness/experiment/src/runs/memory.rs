@@ -71,7 +71,7 @@ impl MemoryLimit {
         }
         Err(Error::usage_error(format!(
             "the run would record about {events} events, but {}: use --time-limit {}m or less, a lower --rate, or \
-             several runs with --repeat",
+             several runs with `run --repeat`",
             self.describe(),
             (self.max_events / per_second * 4 / 5 / 60).max(1)
         )))

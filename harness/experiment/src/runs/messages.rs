@@ -70,7 +70,9 @@ fn captured(run: &Run, memory: u64, window: (Nanos, Nanos), describe: Describe) 
             return Err(Error::usage_error(format!("{name} is too large: increase --memory")));
         }
         let content = path.is_file().then(|| std::fs::read(&path).ok()).flatten();
-        content.ok_or_else(|| Error::usage_error("--messages needs a run with --env sim, or a local run with --pcap"))
+        content.ok_or_else(|| {
+            Error::usage_error("--messages needs the history of `run --env sim`, or of `run --pcap` in local")
+        })
     };
     let start = String::from_utf8_lossy(&read(PCAP_START_TIME_FILE)?).parse();
     let start = Nanos(start.map_err(|e| Error::usage_error(format!("invalid file {PCAP_START_TIME_FILE}: {e}")))?);

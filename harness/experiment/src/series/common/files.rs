@@ -59,12 +59,7 @@ impl CorpusFiles {
         for path in paths {
             let text = std::fs::read_to_string(&path).map_err(|e| e.to_string());
             let read = text.and_then(|text| serde_json::from_str(&text).map_err(|e| e.to_string()));
-            let invalid = |e| {
-                format!(
-                    "invalid corpus {}: {e}; remove the file, or use --no-corpus",
-                    path.display()
-                )
-            };
+            let invalid = |e| format!("invalid corpus {}: {e}; remove the file", path.display());
             match read {
                 Ok(other) => corpus.merge(self.secrets.unmask_all(other)),
                 // A file on a network file system can be unreadable while it is replaced. The next exchange reads it.

@@ -330,8 +330,8 @@ impl<'a> Card<'a> {
             .position(|entry| entry.row.is_fault_free && entry.row.runs > 0);
         let fault_free = fault_free.filter(|_| self.ends_if_void && self.options.baseline.is_empty());
         match fault_free.and_then(|index| rows::decisive(&self.entries[index].attempts, self.charges(index))) {
-            Some((_, Standing::Violation)) => self.end_early("fix no-fault first, or add --keep-going"),
-            Some((_, Standing::Leaderless)) => self.end_early("no-fault has no verdict; --keep-going runs them"),
+            Some((_, Standing::Violation)) => self.end_early("fix no-fault first, or use `test --keep-going`"),
+            Some((_, Standing::Leaderless)) => self.end_early("no-fault has no verdict; `test --keep-going` runs them"),
             _ => return false,
         }
         true
