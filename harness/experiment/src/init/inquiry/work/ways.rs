@@ -223,7 +223,7 @@ fn preceding_read(own: &Activity, service_recording: ServiceRecording) -> Option
     ))
 }
 
-/// Returns the lines that occur once in each turn, in their order: those before the work, or else those after it. It
+/// Returns the lines that occur once in each turn, in their order: those before its work, or else the others. It
 /// compares the samples of each replica apart, because the turns of a program with a bug can overlap.
 fn lines_of_turns(
     own: &Activity,
@@ -234,12 +234,16 @@ fn lines_of_turns(
     let work = own.fault_free(service_recording);
     let is_beside = |line: &Sample, work: &Sample| {
         let distance = line.time.max(work.time) - line.time.min(work.time);
-        line.host == work.host && (line.time < work.time) == is_before && distance * 4 <= own.period
+        line.host == work.host && distance * 4 <= own.period
     };
     let is_once_each = |activity: &&Activity| {
         let lines = activity.fault_free(service_recording);
         let has_one = |work: &&Sample| lines.iter().filter(|line| is_beside(line, work)).count() == 1;
-        work.iter().all(has_one) && lines.iter().all(|line| work.iter().any(|work| is_beside(line, work)))
+        let has_place = |line: &&Sample| {
+            let first = work.iter().find(|work| is_beside(line, work));
+            first.is_some_and(|first| (line.time < first.time) == is_before)
+        };
+        work.iter().all(has_one) && lines.iter().all(has_place)
     };
     let is_plain = |line: &&Activity| {
         let track = line.track;
