@@ -11,8 +11,8 @@ use std::num::NonZeroU16;
 pub struct Client {
     /// [Address](shapes.md#clients) of the database.
     pub url: String,
-    /// Hosts or compose services beside which clients run, separated by commas. Default: [see
-    /// below](shapes.md#clients).
+    /// Hosts or compose services beside which clients run, separated by commas. Default: [from
+    /// the plan](shapes.md#clients).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
     /// Number of further hosts `client1`, `client2`, ... that run only clients; not with your own containers or pods.
