@@ -49,6 +49,8 @@ def run(splitbrain: str, subject: Path, work: Path, flags: list[str]) -> Table:
         result["init with the answer"] = timed(answered, work / "affected")
     if result.get("init with the answer", result["init"])["exit"] == 0:
         shutil.copyfile(work / "affected" / PLAN, work / "fixed" / PLAN)
+        if about["fixed"].get("other-lines"):
+            result["init of the fixed version"] = timed(command, work / "fixed")
         for version in VERSIONS:
             result[version] = scorecard(splitbrain, work / version, work / f"store-{version}", flags)
     return result
