@@ -45,8 +45,12 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], service_recording: Serv
     let (fault_free, later) =
         hits.split_at(hits.partition_point(|hit| hit.sample.time < service_recording.fault_free_until()));
     // The successor of a key shows only when its lease has ended.
-    let later = &later[later.len().saturating_sub(MAX_HITS)..];
-    let hits: Vec<_> = fault_free.iter().take(MAX_HITS).chain(later).copied().collect();
+    let (skipped, later) = later.split_at(later.len().saturating_sub(MAX_HITS));
+    // The first value of a successor shows a counter that each process begins anew.
+    let mut known: BTreeSet<_> = fault_free.iter().map(|hit| hit.sample.host).collect();
+    let firsts = skipped.iter().filter(|hit| known.insert(hit.sample.host));
+    let hits = fault_free.iter().take(MAX_HITS).chain(firsts).chain(later);
+    let hits: Vec<_> = hits.copied().collect();
     let mut found: Vec<Values> = Vec::new();
     for (slot, place) in track.slots().iter().enumerate() {
         let seen: Vec<_> = hits
