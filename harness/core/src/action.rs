@@ -67,10 +67,10 @@ pub struct Skew {
     pub clocks: SkewedClocks,
     /// Jump of the clocks, for example `"+1h"` or `"-200ms"`; at most ten years.
     pub offset: ClockOffset,
-    /// Speed of the clocks, from 100,000 to 10,000,000; a correct clock has the default speed.
+    /// Speed of the clocks, from 100,000 to 10,000,000.
     #[cfg_attr(feature = "schema", schemars(extend("minimum" = 100000, "maximum" = 10000000)))]
     pub rate_ppm: u32,
-    /// Interval at which `offset` is switched off and on; with `"0s"`, the offset is always on.
+    /// Interval at which `offset` is switched off and on; `"0s"` leaves it on.
     #[serde(with = "time::text")]
     #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub strobe: Nanos,

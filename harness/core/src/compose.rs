@@ -43,7 +43,8 @@ pub struct Compose {
     /// Running containers to use instead of the file: a compose project, `label=KEY=VALUE` or `name=A,B` (`--attach`).
     #[serde(skip_serializing_if = "is_default")]
     pub attach: Option<String>,
-    /// Services that take part in the election, separated by commas. Default: the services with several replicas.
+    /// Services that take part in the election, separated by commas. Default: the services with several replicas; none
+    /// if only servers are observed.
     #[serde(skip_serializing_if = "is_default")]
     pub candidates: Option<String>,
     /// Variables for the interpolation of the compose file. Default: `{}`.
@@ -59,14 +60,13 @@ pub struct Compose {
     /// Profiles to activate.
     #[serde(skip_serializing_if = "is_default")]
     pub profiles: Vec<String>,
-    /// Files with variables for the interpolation.
+    /// Files with variables for the interpolation. Default: `.env`.
     #[serde(skip_serializing_if = "is_default")]
     pub env_files: Vec<String>,
     /// Number of replicas by service; 0 leaves a service out. Default: `{}`.
     #[serde(skip_serializing_if = "is_default")]
     pub scale: BTreeMap<String, u64>,
-    /// Services that [run once](../guides/docker.md#compose), and are no hosts. Default: the services that end with
-    /// 0 during the start.
+    /// Services that [run once](../guides/docker.md#compose), and are no hosts. Default: detected during the start.
     #[serde(skip_serializing_if = "is_default")]
     pub jobs: Option<Vec<String>>,
     /// Largest size of the copies of the mounts, in MB. Default: `1024`.

@@ -70,7 +70,7 @@ pub struct Deploy {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "servers")]
     pub server_system: Option<String>,
-    /// Whether leaders send fencing tokens with their writes.
+    /// Candidate protocol: whether leaders write with fencing tokens.
     #[serde(rename = "tokens")]
     pub uses_fencing_tokens: bool,
     /// Lease or session time of the program, from 10 ms to 1 h (`--failure-timeout`); see [time
@@ -78,19 +78,18 @@ pub struct Deploy {
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub failure_timeout: Option<Nanos>,
-    /// Table of the program on the candidate hosts `c1`, `c2`, ...; the top-level key `candidates` sets their number
-    /// (default: 3). Default: required, unless the servers are observed.
+    /// Table of the program on the hosts `c1`, `c2`, ...; `candidates` sets their number (default: 3). Default:
+    /// required, unless the servers are observed.
     pub candidate: DeployedProgram,
-    /// Table of your own program on the server hosts `s1`, `s2`, ...; the top-level key `nodes` sets their number
-    /// (default: 3); cannot be combined with `servers`.
+    /// Table of your program on the hosts `s1`, `s2`, ...; `nodes` sets their number (default: 3); excludes `servers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<DeployedProgram>,
     /// With the servers `kubernetes`: files or folders with [objects to apply](deploy.md#servers) before the
     /// candidates start, relative to the plan file.
     #[serde(skip_serializing_if = "is_default")]
     pub manifests: Vec<String>,
-    /// `local` and `docker`: absolute paths at which all hosts see [the same folder](deploy.md#servers), which
-    /// is new in each run.
+    /// `docker`, and `local` with isolation: absolute paths at which all hosts see [the same
+    /// folder](deploy.md#servers), which is new in each run.
     #[serde(skip_serializing_if = "is_default")]
     pub shared: Vec<String>,
     /// [Table](#effects) of a command that lists who wrote to the program's own resource.
@@ -118,7 +117,7 @@ pub struct Deploy {
     /// of `vote`, `renewed`, `server-elected` and `session-moved`.
     #[serde(skip_serializing_if = "is_default")]
     pub triggers: BTreeMap<Trigger, String>,
-    /// Lists of option tables, from each of which a [search](scenarios.md#search) draws one for each run, as in
+    /// Lists of option tables, from each of which a [search](scenarios.md#search) can draw one, as in
     /// `[[{ ttl = "2s" }, {}]]`; an empty table keeps the defaults.
     #[serde(skip_serializing_if = "is_default")]
     pub variations: Vec<Vec<BTreeMap<String, String>>>,
@@ -133,20 +132,19 @@ pub struct Deploy {
     /// signal, and to the URL of the clients.
     #[serde(skip_serializing_if = "is_default")]
     pub host_ports: BTreeMap<Name, u16>,
-    /// Shell command on the control host that [repairs an attached cluster](scenarios.md#search) that has not
-    /// recovered between two runs, for example by restoring a snapshot.
+    /// Shell command on the control host that [repairs an attached cluster](scenarios.md#search) that has not recovered
+    /// between two runs.
     #[serde(skip_serializing_if = "is_default")]
     pub restore: Option<String>,
     /// List of the machines with `units`, each with `host`, `role`, `name`, `hostname`, `address`, `units` and
     /// `virtual-address`; a run stores it with its plan, and a new run ignores it. Default: from the machines.
     #[serde(skip_serializing_if = "is_default")]
     pub targets: Vec<Machine>,
-    /// [Table](evidence.md#witness) that says how the run asks the lock server who holds which lock. Default: the run
-    /// asks each server that it recognises.
+    /// [Table](evidence.md#witness) that says how the run asks the lock server. Default: [those of its keys](#witness).
     #[serde(skip_serializing_if = "is_default")]
     pub witness: Option<Witness>,
-    /// Names of the [outside services](deploy.md#outside) that a stand-in plays; `["*"]` stands for all, and leaves the
-    /// copy of a compose project no route out.
+    /// Names of the [outside services](deploy.md#outside) that a stand-in plays; `["*"]` also leaves a compose project
+    /// no route out.
     #[serde(skip_serializing_if = "is_default")]
     pub outside: Option<Vec<String>>,
     /// [Table](deploy.md#outside) of what the stand-in answers for each path. Default: status 200 with the body `{}`.
@@ -156,7 +154,7 @@ pub struct Deploy {
     /// clocks](shapes.md#calendar) to these times.
     #[serde(skip_serializing_if = "is_default")]
     pub schedule: Option<String>,
-    /// Time zone of `schedule`, such as `"Europe/Berlin"`. Default: `"UTC"`.
+    /// Time zone of a `schedule` that names none, such as `"Europe/Berlin"`. Default: `"UTC"`.
     #[serde(skip_serializing_if = "is_default")]
     pub time_zone: Option<String>,
     /// With `schedule`: time from the start of the faults, or of each episode, to its tick. Default: [from the
@@ -177,7 +175,7 @@ pub struct Deploy {
     /// the signal decides.
     #[serde(skip_serializing_if = "is_default")]
     pub shape: Option<WorkShape>,
-    /// With turns: time from one turn to the next; a turn after less than half of it is [too
+    /// With turns: time from one turn to the next; a turn after less than half of it can be [too
     /// early](shapes.md#turns).
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
@@ -186,8 +184,7 @@ pub struct Deploy {
     /// replica.
     #[serde(skip_serializing_if = "is_default")]
     pub load: Option<String>,
-    /// Table of what [must hold in the data](shapes.md#invariants): for each name, a query that must return no row, or
-    /// a table with a command.
+    /// Table of what [must hold in the data](shapes.md#invariants): for each name, a query or a [table](#invariants).
     #[serde(skip_serializing_if = "is_default")]
     pub invariants: BTreeMap<String, Invariant>,
     /// Table about [connections with TLS](deploy.md#tls). Default: the run reads those whose keys it gives to its
@@ -399,11 +396,10 @@ impl Deploy {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Program"))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct DeployedProgram {
-    /// Shell code for `/bin/sh`; it may contain `&&`, `;` and pipes, and faults reach all its processes
-    /// (`--candidate`). Default: required.
+    /// Shell code for `/bin/sh` (`--candidate`). Default: required, except with `units` or your own containers or pods.
     pub command: String,
-    /// Regular files that are copied into the working directory, relative to the plan file; the copy of `a/b.py` is
-    /// `b.py`, so the names must differ (`--file`).
+    /// Regular files that are copied into the working directory, relative to the plan file; `a/b.py` becomes `b.py`, so
+    /// the names must differ (`--file`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
     /// Only for the server: TCP ports; the first start of a candidate waits until all servers accept connections on
@@ -423,11 +419,11 @@ pub struct DeployedProgram {
     #[serde(rename = "lists")]
     pub server_list_variables: BTreeMap<String, String>,
     /// Command that the first host of the role repeats until it succeeds, once in a run; it runs after the servers
-    /// accept connections, and before the candidates start.
+    /// accept connections, and before the candidates start; a candidate needs `observe`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setup: Option<String>,
     /// Command that each host repeats after its first start until it succeeds; candidates wait for the servers, and
-    /// faults wait for all hosts.
+    /// faults wait for all hosts; a candidate needs `observe`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<String>,
     /// [Table](#observe) that says where the program shows that it leads.
@@ -441,8 +437,7 @@ pub struct DeployedProgram {
     /// machines.
     #[serde(skip_serializing_if = "is_default")]
     pub machines: Vec<String>,
-    /// `local` and `docker`: [folder of the project](deploy.md), relative to the plan file, whose
-    /// entries appear in the working directory.
+    /// `local` and `docker`: [folder of the project](deploy.md) for the working directory, relative to the plan file.
     #[serde(skip_serializing_if = "is_default")]
     pub folder: Option<String>,
 }

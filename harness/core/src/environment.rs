@@ -59,14 +59,15 @@ impl fmt::Display for Environment {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct HostSettings {
-    /// After this time without contact to the control process, a host heals its faults and ends its processes; from 2 s
-    /// to 1 h (`--dead-man`).
+    /// Time without contact to the control process after which a host outside `local` heals its faults; from 2 s to 1 h
+    /// (`--dead-man`).
     #[serde(with = "time::text")]
     #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub dead_man: Nanos,
     /// Clock that a clock fault changes: `host` or `process`; `auto` selects `host` where this is possible (`--clock`).
     pub clock: ClockFaultScope,
-    /// Unsynced writes of this age survive a power cut; with `"strict"`, only synced writes survive (`--write-back`).
+    /// FUSE disks: unsynced writes of this age survive a power cut; with `"strict"`, only synced writes survive
+    /// (`--write-back`).
     pub write_back: WriteBack,
     /// Maximum size of the log of one process in MB, at least 1 (`--log-limit`).
     #[cfg_attr(feature = "schema", schemars(extend("minimum" = 1)))]
@@ -194,7 +195,8 @@ pub struct Kubernetes {
     /// Context in the kubeconfig file (`--context`). Default: the current context.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
-    /// Existing namespace for the pods (`--namespace`). Default: a new namespace for each run.
+    /// Existing namespace for the pods (`--namespace`). Default: a new namespace for each run; required with
+    /// `selector`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
     /// Labels of the [running pods](../guides/kubernetes.md#attach-to-a-workload) in `namespace` to which the run
@@ -230,20 +232,20 @@ impl Default for Kubernetes {
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Ssh {
     /// Machines as `[USER@]HOST[:PORT]` or as aliases of `~/.ssh/config`, at least one for each host of the plan, in
-    /// the same order (`--hosts`). Default: the hosts of `inventory`, or the `machines` of `[deploy]`.
+    /// the same order (`--hosts`). Default: required; with `units`, the hosts of `inventory`, or else the `machines`.
     pub hosts: Vec<String>,
-    /// Private key without a passphrase; it is tried before the default keys (`--identity`). Default: keys of the SSH
-    /// agent, then of `~/.ssh`.
+    /// Private key without a passphrase, which is tried first (`--identity`). Default: keys of the ssh configuration,
+    /// the SSH agent and `~/.ssh`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
     /// File of the known host keys (`--known-hosts`). Default: those of the ssh configuration, or `~/.ssh/known_hosts`
     /// and `/etc/ssh/ssh_known_hosts`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_hosts: Option<String>,
-    /// `check` rejects unknown host keys, and `accept-new` stores them; a changed key is always rejected
-    /// (`--accept-new-host-keys`).
+    /// `accept-new` stores unknown host keys; `check` rejects them, unless the ssh configuration accepts them; a
+    /// changed key is always rejected (`--accept-new-host-keys`).
     pub host_keys: HostKeyPolicy,
-    /// Jump host for all connections, as `[USER@]HOST[:PORT]` (`--jump`).
+    /// Jump host for all connections, as `[USER@]HOST[:PORT]` (`--jump`). Default: that of the ssh configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jump: Option<String>,
     /// Network that connects the hosts, for example `"10.0.0.0/24"`; set it if a host has several addresses and a

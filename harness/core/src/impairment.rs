@@ -238,8 +238,8 @@ named_enum! {
 pub struct Corruption {
     /// `truncate`, `flip-bit`, `old-copy` or `wipe`; see [corruption](faults.md).
     pub mode: FileDamage,
-    /// Path below the working directory, in which `*` matches any text; the file that was changed last is damaged.
-    /// Default: `"*"`.
+    /// Path below the working directory, in which `*` matches any text; the last changed file that is visible, has data
+    /// and is below 256 MB is damaged. Default: `"*"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     /// `truncate`: number of bytes that the file loses. Default: random, up to 4096.

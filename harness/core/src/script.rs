@@ -48,7 +48,8 @@ pub struct ScheduledFault {
     #[serde(with = "time::text", default)]
     #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub at: Nanos,
-    /// Number of the fault's [episode](faults.md#triggers); `at` then counts from the start of this episode.
+    /// Number of the fault's [episode](faults.md#triggers); `at` then counts from its start; excludes faults without an
+    /// episode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub episode: Option<NonZeroU32>,
     /// Event that starts the fault, for example `elected` or `log:REGEX`.
@@ -65,7 +66,7 @@ pub struct ScheduledFault {
     #[serde(with = "time::text", default, skip_serializing_if = "is_default")]
     #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub delay: Nanos,
-    /// Time from the injection to the healing, at least 1 ms.
+    /// Planned time from the injection to the healing, at least 1 ms.
     #[serde(with = "time::text")]
     #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub lasting: Nanos,
@@ -77,14 +78,15 @@ pub struct ScheduledFault {
     /// `partition`: [shape of the partition](faults.md#partitions). Default: `"isolate-one"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<PartitionShape>,
-    /// Hosts that the fault affects; the default is `leader` for `resign`, `leader-from-servers` and
-    /// `leader-from-storage`, and `role:candidate` for `candidates-from-servers`. Default: `"one"`.
+    /// Hosts that the fault affects. Default: `"leader"` for `resign`, `revoke`, `late-write`, `lost-answer` and
+    /// `leader-from-*`; `"role:candidate"` for `candidates-from-servers` and steps of requests; `"standbys"` for steps
+    /// of messages; otherwise `"one"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
     /// Names of hosts that replace the random selection of the target `one`, `minority` or `majority`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<Name>,
-    /// If no host leads, the target `leader` selects a random host and does not wait.
+    /// If no host leads, the target `leader` does not wait, and becomes `one` where possible.
     #[serde(default, skip_serializing_if = "is_default")]
     pub or_any_host: bool,
     /// Seed of the fault's random choices, which also depend on the seed of the run. Default: position of the fault in
@@ -101,25 +103,28 @@ pub struct ScheduledFault {
     /// cut.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<Disk>,
-    /// `disk`: the fault is a power cut; `lost` deletes all unsynced writes, and `torn` keeps a part of the last one.
+    /// `disk`: the fault is a power cut; `lost` deletes [recent](#hosts) unsynced writes, and `torn` keeps a part of
+    /// the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsynced: Option<UnsyncedWrites>,
     /// `partition`: the sender of a packet gets [an error](faults.md#partitions).
     #[serde(default, skip_serializing_if = "is_default")]
     pub reject: bool,
-    /// `terminate`: time from SIGTERM to SIGKILL. Default: `"3s"`.
+    /// `terminate`: time from SIGTERM to SIGKILL; for `units`, at least `lasting`. Default: `"3s"`; for `units`,
+    /// `lasting`.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub grace: Option<Nanos>,
-    /// `terminate`: the targets end [one after the other](faults.md), with this time from a restart to the
-    /// next SIGTERM.
+    /// `terminate` of `all` or a role: the targets end [one after the other](faults.md), with this time from a restart
+    /// to the next SIGTERM.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub rolling: Option<Nanos>,
     /// `connection`: [connections that fail](#scriptconnection). Default: random.
     #[serde(default, skip_serializing_if = "Option::is_none", alias = "requests")]
     pub connection: Option<ConnectionFault>,
-    /// The [faults of a step](scenarios.md#steps): name of the step, such as `"DEL lease"`.
+    /// The [faults of a step](scenarios.md#steps): name of the step, such as `"DEL lease"`. Default: required for these
+    /// faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
     /// `request-is-late` and `answer-is-late`: the hold goes on for `lasting`, also after a rival has passed.
@@ -138,7 +143,7 @@ pub struct ScheduledFault {
     /// `corrupt`: [file and damage](#scriptcorrupt). Default: random.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub corrupt: Option<Box<Corruption>>,
-    /// `command`: [your commands](#scriptcommand).
+    /// `command`: [your commands](#scriptcommand). Default: required for this fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Box<FaultCommands>>,
     /// `point`: [system call](#scriptpoint). Default: a random sync.

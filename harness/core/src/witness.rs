@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Witness {
-    /// Whether the servers have witnesses. Default: `true`; `false` on attached machines without this table.
+    /// Whether the servers have witnesses. Default: `true` with this table, or for observed candidates without `units`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// Kind of the lock server: `redis`, `postgres`, `mysql`, `etcd`, `zookeeper`, `consul`, `kubernetes` or `mongodb`.
-    /// Default: from the scheme of `url`, or from the open ports.
+    /// Default: from the scheme of `url`, from `servers`, or from the open ports except MongoDB's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<LockServer>,
     /// [Address and account](evidence.md#witness) of the lock server on each server host, such as

@@ -15,7 +15,8 @@ pub struct Client {
     /// the plan](shapes.md#clients).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
-    /// Number of further hosts `client1`, `client2`, ... that run only clients; not with your own containers or pods.
+    /// Number of further hosts `client1`, `client2`, ... that run only clients, up to 20; not with your own containers,
+    /// pods or `units`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hosts: Option<NonZeroU16>,
     /// Writing connections from each host to each address, up to 64; each one writes at the top-level `rate`. Default:
@@ -26,7 +27,7 @@ pub struct Client {
     #[serde(default, with = "time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub timeout: Option<Nanos>,
-    /// Longest time without an acknowledged write (RTO); a longer one violates `outage`.
+    /// Longest time without an acknowledged write (RTO); a longer one violates `outage` if clients kept trying.
     #[serde(default, with = "time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub max_outage: Option<Nanos>,
@@ -58,7 +59,7 @@ pub struct Client {
     /// HTTP: regular expression whose group captures each number of a response. Default: the body consists of numbers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub values: Option<String>,
-    /// HTTP: whether these numbers are encoded in base64.
+    /// HTTP: whether the numbers of a response are encoded in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base64: Option<bool>,
     /// HTTP: regular expression for `STATUS BODY` of a write that certainly had no effect.

@@ -41,7 +41,7 @@ pub struct Observe {
     /// Regular expression for a line that only a leader may write; it can be combined with every source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub work: Option<String>,
-    /// File that these expressions read instead of standard output and standard error; it may be rotated or truncated.
+    /// File to read instead of the output; it may be rotated or truncated; not with your own containers or pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
     /// Status page, such as `"http://{ip}:8080/status"`; redirects are not followed; `https` accepts any
@@ -58,21 +58,24 @@ pub struct Observe {
     /// with `servers = "kubernetes"` and in [attached pods](../guides/kubernetes.md#attach-to-a-workload).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<String>,
-    /// Condition that holds on the page of a leader. Default: required with `url` and `command`.
+    /// Condition that holds on the page of a leader. Default: required with `url` and `command`, unless `key` has
+    /// `each` or `column`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<Selector>,
     /// Position of the epoch on the page or in the Lease; the epoch 0 counts as no epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epoch: Option<Selector>,
-    /// Time between two requests. Default: `"100ms"` for `http` and `address`; otherwise `"250ms"`.
+    /// Time between two requests. Default: `"100ms"` for `http` and `address`; otherwise `"250ms"`; up to 500 ms beside
+    /// a stable leader.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub interval: Option<Nanos>,
-    /// Longest time between an event and its line; increase it for an asynchronous logger. Default: `"100ms"`.
+    /// Longest time between an event and its line. Default: `"100ms"`; with `elected` or `work`: `"300ms"` in
+    /// `compose`, `"1s"` for a journal, `"2s"` in attached pods.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub delay: Option<Nanos>,
-    /// Only if `work` or `writes` is the only source: time without work after which a replica no longer leads. Default:
+    /// If `work` or `writes` is the only source: time without work after which a replica no longer leads. Default:
     /// `"2s"`; for `writes`, at least the failure timeout.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
@@ -91,8 +94,8 @@ pub struct Observe {
     /// key.
     #[serde(skip_serializing_if = "is_default")]
     pub key: Option<KeySelector>,
-    /// Whether the patterns are [guesses](init.md#guessed-patterns), so that the verdict is unknown if the log
-    /// contradicts them.
+    /// Whether the patterns are [guesses](init.md#guessed-patterns); a contradicting log can then make the verdict
+    /// unknown.
     #[serde(skip_serializing_if = "is_default")]
     pub guessed: bool,
     /// With `survey`: further [probes](init.md#probes), as the text of their file.
@@ -110,7 +113,7 @@ pub struct Observe {
     #[serde(skip_serializing_if = "is_default")]
     pub outlives: Option<bool>,
     /// Regular expression for the [requests](evidence.md#writes) that only a leader may send, or a list of them; the
-    /// optional groups are `key`, `job` and `token`; it needs no other source, and can be combined with every source.
+    /// optional groups are `key`, `job` and `token`; it works alone or with another source.
     #[serde(skip_serializing_if = "is_default")]
     pub writes: Option<WritePatterns>,
     /// With turns: regular expression for the request or the line with which a [turn](shapes.md#turns) begins; the
@@ -190,7 +193,7 @@ pub struct Effects {
     /// host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
-    /// Prints one row for each write, in the order of the resource: `WRITER`, or `WRITER TOKEN`.
+    /// Prints one row for each write, in the order of the resource, with the `columns`.
     pub command: String,
     /// Meaning of the fields of each row: `writer`, `token`, [`key`](shapes.md#keys) or [`job`](shapes.md#jobs).
     /// Default: the writer, and optionally the token.
@@ -213,8 +216,8 @@ impl Effects {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct WorkloadCommands {
-    /// Stores the number `{value}`, which is also in `$SPLITBRAIN_VALUE`; the exit status 0 acknowledges the write, and
-    /// any other status leaves its outcome unknown. Default: required without `set`.
+    /// Stores the number `{value}`, which is also in `$SPLITBRAIN_VALUE`; unless `rejected` matches, the exit status 0
+    /// acknowledges it, and any other leaves it unknown. Default: required without `set`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub write: String,
     /// Prints all stored numbers; the final leader must have every acknowledged number. Default: required with `write`.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Tls {
-    /// Whether the built-in servers also accept TLS, with certificates from an authority that your programs trust.
+    /// Whether [some built-in servers](deploy.md#tls) also accept TLS, with certificates of the run.
     #[serde(skip_serializing_if = "is_default")]
     pub servers: bool,
     /// Files or folders with further private keys in the format PEM, relative to the plan file. No host gets the files.

@@ -15,7 +15,7 @@ pub(super) struct ConnectionKeys {
     /// Host at the other end. Default: any host of the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     peer: Option<Name>,
-    /// Port of either end. Default: any port.
+    /// Port of either end; with `answer`, of the service. Default: any port.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(extend("minimum" = 1)))]
     port: Option<u16>,
@@ -32,7 +32,8 @@ pub(super) struct ConnectionKeys {
     /// With an HTTP status: path of the requests that fail, in which `*` matches any text. Default: all paths.
     #[serde(skip_serializing_if = "Option::is_none")]
     path: Option<String>,
-    /// With an HTTP status: whether HTTPS requests fail too; the client must accept any certificate.
+    /// With an HTTP status: whether HTTPS requests fail even without the key of the server; the client must accept any
+    /// certificate.
     #[serde(skip_serializing_if = "is_default")]
     tls: bool,
 }

@@ -18,13 +18,13 @@ use std::collections::BTreeMap;
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default, expecting = "a plan")]
 pub struct Written {
     /// Folder of the runs in the store: 1 to 40 of `a-z`, `0-9` and `-`, starting with a letter (`--name`). Default:
-    /// name of the compose project, or else the value of `system`.
+    /// name of the compose project, or else of the system.
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(feature = "schema", schemars(extend("pattern" = "^([a-z][a-z0-9-]{0,39})?$", "default" = "")))]
     pub name: Option<String>,
     /// System to test as `NAME` or [`NAME@VERSION`](systems.md#versions), see `splitbrain list systems`, or the path of
-    /// a [definition](systems.md#definitions) (`--system`). Default: `"raft"`, or `"candidate"` if `[deploy]` describes
-    /// a program.
+    /// a [definition](systems.md#definitions) (`--system`). Default: `"raft"`; `"candidate"` with `[compose]`, or if
+    /// `[deploy]` has more than `servers`.
     #[serde(skip_serializing_if = "is_default")]
     pub system: Option<String>,
     /// `sim`, `local`, `docker`, `kubernetes`, `ssh`, `vagrant` or `compose` (`--env`); `compose` is the default of a
@@ -51,8 +51,8 @@ pub struct Written {
     /// (`--stonith`).
     #[serde(skip_serializing_if = "is_default")]
     pub stonith: Option<FencingDevice>,
-    /// Duration of the faults phase, from 1 s to 1 day, within the [memory limit](limits.md) (`--time-limit`). Default:
-    /// `"30s"`, or [longer](deploy.md#time-bounds) with `failure-timeout`.
+    /// Planned duration of the faults phase, from 1 s to 1 day, within the [memory limit](limits.md) (`--time-limit`).
+    /// Default: `"30s"`, or [longer](deploy.md#time-bounds) with `failure-timeout`.
     #[serde(skip_serializing_if = "is_default", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     #[cfg_attr(feature = "schema", schemars(extend("default" = "30s")))]
@@ -60,8 +60,8 @@ pub struct Written {
     /// Seed of all random decisions (`--seed`). Default: random.
     #[serde(skip_serializing_if = "is_default")]
     pub seed: Option<u64>,
-    /// Writes per second on each host that believes that it leads, or operations of each client of a database or a
-    /// register; more than 0, and at most 10,000 (`--rate`). Default: `20`.
+    /// Planned operations per second of each leader or client in the workload; more than 0, and at most 10,000
+    /// (`--rate`). Default: `20`.
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(feature = "schema", schemars(extend("exclusiveMinimum" = 0, "maximum" = 10000, "default" = 20.0)))]
     pub rate: Option<f64>,
@@ -73,17 +73,18 @@ pub struct Written {
     #[serde(skip_serializing_if = "is_default")]
     pub upgrade_to: Option<String>,
     /// Whether [each candidate must take over](promises.md#standbys) at the end (`--check-standbys`). Default: `true`
-    /// in `test` and `search` without `--faults`; otherwise `false`.
+    /// with the promise `standbys`, and where possible in `run --scenario`, and in `test` and `search` without
+    /// `--faults`.
     #[serde(skip_serializing_if = "is_default")]
     pub check_standbys: Option<bool>,
-    /// Whether a fault that removes the leader lasts [until another replica leads](scenarios.md#the-scorecard).
-    /// Default: `true` in a scenario on real hosts; otherwise `false`.
+    /// Whether a fault that removes the leader lasts [until a takeover or its bound](scenarios.md#takeovers). Default:
+    /// `true` in a scenario on real hosts; otherwise `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub await_takeover: Option<bool>,
-    /// Name of the scenario whose faults the script has. Only reports use it. Default: none.
+    /// Scenarios that the script comes from, for reports. Default: none.
     #[serde(skip_serializing_if = "is_default")]
     pub from_scenario: Option<String>,
-    /// Numbers of the episodes whose faults end [after a clean takeover](scenarios.md#the-scorecard). Default: none.
+    /// Numbers of the episodes whose faults may end [after a clean takeover](scenarios.md#takeovers). Default: none.
     #[serde(skip_serializing_if = "is_default")]
     pub end_early: Option<Vec<u32>>,
     /// Highest mean speed of a run that [skips idle time](scenarios.md#skipped-time): 1 to 100, or `"auto"`
@@ -110,7 +111,7 @@ pub struct Written {
     /// Table of the [host settings](#hosts).
     #[serde(skip_serializing_if = "is_default")]
     pub hosts: Option<HostSettings>,
-    /// Table that describes your own program, see [its reference](deploy.md).
+    /// Table that describes [your own program](deploy.md).
     #[serde(skip_serializing_if = "is_default")]
     pub deploy: Deploy,
     /// Table with a copy of the system's [definition](systems.md#definitions), which Splitbrain adds.
