@@ -71,7 +71,7 @@ pub struct Args {
     /// Print the debug log to standard error, as with SPLITBRAIN_LOG=debug; -vv is short for this flag
     #[arg(long, global = true, help_heading = "Terminal", hide_short_help = true)]
     pub debug: bool,
-    /// Folder with your own client.toml, which defines a system with the folder's name; the flag may be repeated
+    /// Folder with your own client.toml, which defines a system with the folder's name; may be repeated
     #[arg(
         long = "client-dir",
         global = true,
@@ -108,7 +108,7 @@ pub enum Command {
         #[command(flatten)]
         flags: Box<RunArgs>,
     },
-    /// Search for faults that cause anomalies, and shrink them; on real hosts, begin with the scorecard
+    /// Search for faults that cause anomalies, and shrink them; on real hosts, usually begin with the scorecard
     #[command(after_help = SEARCH_SHORT_HELP, after_long_help = format!("{SINGLE_RUN_HELP}\n\n{SEARCH_HELP}"))]
     #[command(mut_args = groups::arrange_search_flag)]
     Search {
@@ -117,10 +117,10 @@ pub enum Command {
         #[command(flatten)]
         search: search::SearchArgs,
     },
-    /// Find a smaller fault schedule that still causes the anomaly of a run, and write the schedule to minimal.toml
+    /// Find a smaller fault schedule that still causes the anomaly of a run, and write it, usually to minimal.toml
     #[command(after_help = SHRINK_HELP)]
     Shrink(search::ShrinkArgs),
-    /// Record one election, and crash a host before and after each of its system calls in turn
+    /// Record one election, and crash a host before and after its syncs, renames, writes, connects and accepts in turn
     #[command(after_help = sweep::SWEEP_HELP, mut_args = sweep::arrange_flag)]
     #[command(after_long_help = format!("{SINGLE_RUN_HELP}\n\n{}", sweep::SWEEP_HELP))]
     Sweep {
@@ -175,7 +175,7 @@ pub enum Command {
     Baseline(store::BaselineCommand),
     /// List systems, workloads, faults, scenarios, checkers, models, environments, plans or runs
     List(ListArgs),
-    /// Install any version of a server or a client candidate from its packages
+    /// Install a version of a server or a client candidate from its packages
     #[command(after_help = splitbrain_frame::versions::FetchArgs::HELP)]
     Fetch(splitbrain_frame::versions::FetchArgs),
     /// Write out the protocol libraries, examples, Dockerfiles, CI pipelines and other files that this binary contains
@@ -184,8 +184,8 @@ pub enum Command {
     Doctor(DoctorArgs),
     /// Remove processes, network rules and containers that remain after a run was killed
     ///
-    /// This command removes only objects that splitbrain created. Without arguments, the command cleans only this
-    /// machine. If a plan file or --hosts lists remote machines, the command also cleans these machines.
+    /// This command removes only objects that splitbrain created. It cleans this machine, and the remote machines that
+    /// a plan file or the flags name.
     Heal(Box<HealArgs>),
     /// Print a completion script for a shell
     Completions {
@@ -213,20 +213,20 @@ pub struct RunArgs {
     pub plan: Option<PathBuf>,
     #[command(flatten)]
     pub keys: KeyArgs,
-    /// File to upload into the working directory of your program; the flag may be repeated
+    /// File to upload into the working directory of your program; may be repeated
     #[arg(long = "file", value_name = "FILE", help_heading = "Your own program")]
     pub files: Vec<String>,
-    /// Lease or session time of your program. It sets the bounds for step-down, failover and recovery, and scales the
-    /// defaults of --every, --lasting and --time-limit
+    /// Lease or session time of your program. It sets the bounds for step-down, failover and recovery, and can raise
+    /// the defaults of --every, --lasting and --time-limit
     #[arg(long, value_name = "TIME", help_heading = "Your own program")]
     pub failure_timeout: Option<Nanos>,
-    /// Seed of all random decisions [default: a random seed, which is printed]
+    /// Seed of all random decisions [default: random]
     #[arg(long)]
     pub seed: Option<u64>,
-    /// Use a storage that accepts all writes; same as --storage unfenced
+    /// Same as --storage unfenced
     #[arg(long, conflicts_with = "storage")]
     pub unfenced: bool,
-    /// Option of the system, see `list system NAME`; the flag may be repeated
+    /// Option of the system, see `list system NAME`; may be repeated
     #[arg(short = 'o', long = "option", value_name = "KEY=VALUE")]
     pub options: Vec<String>,
     /// Duration of the lease or the lock of a candidate; same as -o ttl=TIME
@@ -241,10 +241,10 @@ pub struct RunArgs {
     /// Folder in which runs are stored
     #[arg(long, value_name = "DIR", default_value = "store")]
     pub store: PathBuf,
-    /// Name of the run and of its folder in the store [default: the system's name]
+    /// Name of the run and of its folder in the store [default: that of the system or the compose project]
     #[arg(long)]
     pub name: Option<String>,
-    /// Record the packets of the local network in the run's folder: network.pcap and network-sent.pcap
+    /// local: record the packets in the run's folder: network.pcap and network-sent.pcap
     #[arg(long)]
     pub pcap: bool,
     /// Print the result as one JSON object
@@ -252,7 +252,7 @@ pub struct RunArgs {
     pub json: bool,
     #[command(flatten)]
     pub hosts: EnvironmentArgs,
-    /// Heal all faults and end the run when this event occurs; the only possible value is `violation`
+    /// Heal all faults and end the run when this event occurs
     #[arg(long, value_name = "EVENT")]
     pub stop_on: Option<StopOn>,
     #[command(flatten)]
@@ -278,9 +278,10 @@ impl RunArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct HealArgs {
-    /// Plan file that lists remote machines; the command also cleans these machines
+    /// Plan file that lists remote machines to clean
     pub plan: Option<PathBuf>,
-    /// Environment of the remote machines to clean: ssh, vagrant or kubernetes [default: ssh if --hosts is given]
+    /// Environment of the remote machines to clean: ssh, vagrant or kubernetes [default: that of the plan, or ssh with
+    /// --hosts or --inventory]
     #[arg(long, visible_alias = "environment")]
     pub env: Option<Environment>,
     /// Also remove the container images that earlier versions of splitbrain have cached
@@ -292,7 +293,7 @@ pub struct HealArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct ConformArgs {
-    /// Plan file with a [deploy] table; the command starts the plan's servers and tests the plan's candidate program
+    /// Plan file with a [deploy] table, whose servers are started and whose candidate is tested
     #[arg(conflicts_with_all = ["servers", "command"])]
     pub plan: Option<PathBuf>,
     /// Servers to start for the program, as in `run` [default: none]
@@ -301,7 +302,7 @@ pub struct ConformArgs {
     /// Time limit for the program to answer a request
     #[arg(long, value_name = "TIME", default_value = "2s")]
     pub patience: Nanos,
-    /// Time limit for the program to become ready, and also for it to become leader
+    /// Time limit for the program to become ready, and again to become leader
     #[arg(long, value_name = "TIME", default_value = "20s")]
     pub election: Nanos,
     /// Print the result as JSON
@@ -325,10 +326,10 @@ pub struct CheckArgs {
     /// JSON Lines
     #[arg(required = true, value_name = "FILE")]
     pub paths: Vec<PathBuf>,
-    /// Check a run while it is being recorded, and print each violation immediately
+    /// Check a run while it is being recorded, and print violations early; some checkers report only at the end
     #[arg(long, conflicts_with_all = ["model", "json"])]
     pub follow: bool,
-    /// Also print the table of checkers, and the account of each hazard
+    /// Also print the table of checkers, and accounts of hazards
     #[arg(short, long, conflicts_with = "model")]
     pub verbose: bool,
     /// Also print the number of faults of each kind in each election phase
@@ -338,7 +339,8 @@ pub struct CheckArgs {
     pub fail_on: FailOnArgs,
     #[command(flatten)]
     pub ci: store::CiArgs,
-    /// Check the operations against this model instead of the system's promises, see `list models`
+    /// Check the operations against this model instead of the system's promises, see `list models`; the flags from
+    /// --format to --timeout need it
     #[arg(long, value_parser = str::parse::<ModelKind>, conflicts_with_all = ["summary", "baseline"])]
     pub model: Option<ModelKind>,
     /// Format of the files: auto, splitbrain, edn (Jepsen, Knossos, key-value logs), jepsen-log, or json
@@ -356,7 +358,7 @@ pub struct CheckArgs {
     /// Read each value as it is, even if all values look like [key value] pairs
     #[arg(long, requires = "model", conflicts_with = "keyed")]
     pub no_keyed: bool,
-    /// Ignore operations that the model does not support; without this flag, such operations are an error
+    /// Ignore operations that the model does not support; otherwise, they are an error in histories of other tools
     #[arg(long, requires = "model")]
     pub skip_others: bool,
     /// Ignore register reads that return nil, as Knossos does; without this flag, nil is the initial value
@@ -380,17 +382,16 @@ pub struct CheckArgs {
     /// Print a linearization, which is a valid sequential order of the operations
     #[arg(long, requires = "model")]
     pub order: bool,
-    /// Number of threads; each thread checks one file or key at a time [default: number of processors]
+    /// Number of threads; each checks one file or key [default: number of processors]
     #[arg(long, value_name = "N", requires = "model", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Time limit for each file; if the check takes longer, the verdict is unknown
+    /// Time limit for each file, after which its verdict is unknown
     #[arg(long, value_name = "TIME", default_value = "60s", requires = "model")]
     pub timeout: Nanos,
-    /// Memory limit in MB. A history that exceeds the limit is refused. If checking one key exceeds the limit, the
-    /// verdict is unknown
+    /// Memory limit in MB. A larger history can be refused. If a key of --model needs more, its verdict is unknown
     #[arg(long, value_name = "MB", default_value_t = 1024)]
     pub memory: u32,
-    /// Print the verdicts as one JSON object
+    /// Print the verdicts as JSON
     #[arg(long)]
     pub json: bool,
 }

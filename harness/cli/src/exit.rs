@@ -33,7 +33,7 @@ enum FailingResult {
 // The flag `--fail-on`, which several commands share.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct FailOnArgs {
-    /// Results that cause exit code 1, comma separated; a violation always causes exit code 1
+    /// Results that count as failures besides violations, comma separated
     #[arg(long, value_delimiter = ',', value_name = "RESULT,...", default_value = "violation")]
     fail_on: Vec<FailingResult>,
 }

@@ -38,7 +38,7 @@ pub struct BisectArgs {
     #[arg(long, value_name = "PERCENT", default_value_t = BisectOptions::default().error_rate)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=50))]
     pub error_rate: u8,
-    /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
+    /// Maximum number of concurrent runs [default: depends on the environment and the processors]
     #[arg(long, value_name = "N", value_parser = super::search::jobs())]
     pub jobs: Option<u32>,
 }

@@ -46,7 +46,7 @@ pub enum CorpusCommand {
         #[arg(long, conflicts_with = "json")]
         plan: bool,
     },
-    /// Run the plan of each entry with its affected and its fixed version
+    /// Run the plan of each entry with its affected and any fixed version
     Run {
         #[command(flatten)]
         trial: TrialArgs,
@@ -58,7 +58,7 @@ pub enum CorpusCommand {
     Search {
         #[command(flatten)]
         trial: TrialArgs,
-        /// Time for the search of each entry, which ends at most one episode later
+        /// Time for the search of each entry; active runs can end later
         #[arg(long, value_name = "TIME", default_value = "10m")]
         time: Nanos,
         /// Seed of each search [default: random]
@@ -75,7 +75,7 @@ pub struct TrialArgs {
     /// Group of entries
     #[arg(long, value_name = "GROUP", default_value = "bugs", conflicts_with = "names")]
     pub only: Group,
-    /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
+    /// Maximum number of concurrent runs [default: depends on the environment and the processors]
     #[arg(long, value_name = "N", value_parser = super::search::jobs())]
     pub jobs: Option<u32>,
     /// Folder in which runs are stored

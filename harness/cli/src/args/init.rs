@@ -24,28 +24,29 @@ pub struct InitArgs {
     /// Compose file, or plan with a table [deploy] that starts the program; flags override its settings
     pub plan: Option<PathBuf>,
     /// Servers that the program needs, as in `run`, for example redis,postgres; each kind is also a host name. Without
-    /// servers, the replicas have the names s1, s2 and so on, and elect a leader among themselves
+    /// servers, the replicas of a command have the names s1, s2 and so on, and elect a leader among themselves
     #[arg(long, value_name = "NAME[@VERSION][:COUNT]")]
     pub servers: Option<String>,
-    /// With --servers: they also accept TLS, and the program trusts their authority; see `splitbrain man tls`
+    /// With --servers: those listed in `splitbrain man tls` also accept TLS, and the program trusts their authority
     #[arg(long, requires = "servers")]
     pub tls: bool,
     /// Number of replicas of a command, for example 2 for a primary with one backup [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..))]
     pub replicas: Option<u32>,
-    /// With --servers kubernetes: file or folder with objects to apply first, such as a CRD; the flag may be repeated
+    /// With --servers kubernetes: file or folder with objects to apply first, such as a CRD; may be repeated
     #[arg(long = "manifest", value_name = "PATH")]
     pub manifests: Vec<String>,
-    /// Path at which all replicas see the same new folder, for example for a lock file; the flag may be repeated
+    /// local, docker: path at which all replicas see the same new folder, for example for a lock file; may be repeated
     #[arg(long, value_name = "DIR")]
     pub shared: Vec<String>,
-    /// Environment variable of the program; the flag may be repeated
+    /// Environment variable of the program; may be repeated
     #[arg(short = 'e', long = "variable", value_name = "NAME=VALUE")]
     pub variables: Vec<String>,
-    /// File or folder that the program needs, besides those that the command names; the flag may be repeated
+    /// File that the program needs, besides those that the command names; in local and docker also a subfolder; may be
+    /// repeated
     #[arg(long = "file", value_name = "FILE")]
     pub files: Vec<String>,
-    /// Port that must accept connections before --setup runs, for replicas without servers; the flag may be repeated
+    /// Port that must accept connections before --setup runs, for replicas without servers; may be repeated
     #[arg(long = "port", value_name = "PORT", conflicts_with = "servers")]
     pub ports: Vec<u16>,
     /// Command that one host repeats until it succeeds, for example to create a table or to initiate a cluster
@@ -54,7 +55,7 @@ pub struct InitArgs {
     /// Command that is repeated to make each replica work, such as 'curl -fsS -X POST http://{name}:8000/'
     #[arg(long, value_name = "CMD")]
     pub load: Option<String>,
-    /// Lease or session time of the program [default: from the measured failover]
+    /// Lease or session time of the program [default: from the observed lease or failover]
     #[arg(long, value_name = "TIME")]
     pub failure_timeout: Option<Nanos>,
     /// Piece of a line or a request that only the leader may produce, as plain text
@@ -78,7 +79,8 @@ pub struct InitArgs {
     /// Print the choices and the result as JSON, and ask nothing
     #[arg(long, conflicts_with = "scorecard")]
     pub json: bool,
-    /// Cron expression of a rare job, such as '30 2 * * *'; the clocks of the hosts move to these times
+    /// Cron expression of a rare job, such as '30 2 * * *'; the clocks move to these times, which needs new hosts in
+    /// local, docker or compose
     #[arg(long, value_name = "CRON", conflicts_with_all = ["elected", "deposed"])]
     pub schedule: Option<String>,
     /// Time zone of the schedule, such as Europe/Berlin [default: UTC]
@@ -87,10 +89,11 @@ pub struct InitArgs {
     /// File with further probes, which recognise a service by its protocol
     #[arg(long, value_name = "FILE")]
     pub probes: Option<PathBuf>,
-    /// Outside service that a stand-in plays, or `none`; the flag may be repeated [default: all that the program calls]
+    /// Outside service that a stand-in plays, or `none`; may be repeated [default: all that the program calls, if the
+    /// hosts allow it]
     #[arg(long, value_name = "NAME")]
     pub outside: Vec<String>,
-    /// Environment, as in `run` [default: local]
+    /// Environment, as in `run` [default: local, unless the input implies another]
     #[arg(long, visible_alias = "environment")]
     pub env: Option<Environment>,
     /// Install the pinned servers that the program needs
@@ -102,10 +105,10 @@ pub struct InitArgs {
     /// Replace the file if it exists
     #[arg(long)]
     pub force: bool,
-    /// Run the scorecard of the plan at once, and end with its exit code [default: ask on a terminal]
+    /// Run the scorecard of a usable plan at once, and end with its exit code [default: ask on a terminal]
     #[arg(long)]
     pub scorecard: bool,
-    /// Folder for the runs; they remain there only if they prove no signal
+    /// Folder for the runs; they are deleted if each service gets a usable plan
     #[arg(long, value_name = "DIR", default_value = "store")]
     pub store: PathBuf,
     #[command(flatten)]

@@ -22,29 +22,26 @@ pub struct MatrixArgs {
     /// Number of runs for each combination of system, faults and workload; each run has a different seed
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub seeds: u32,
-    /// Seed from which the seeds of all runs are derived [default: a random seed, which is printed]
+    /// Seed from which the seeds of all runs are derived [default: random]
     #[arg(long)]
     pub seed: Option<u64>,
     /// Environment of all runs [default: local]
     #[arg(long, visible_alias = "environment")]
     pub env: Option<Environment>,
-    /// Time during which each run sends operations and injects faults [default: 30s]
+    /// Time during which each run sends operations and injects faults [default: as in `run`]
     #[arg(long, value_name = "TIME")]
     pub time_limit: Option<String>,
-    /// Option of the systems, see `list system NAME`; systems without this option ignore the flag; the flag may be
-    /// repeated
+    /// Option of the systems, see `list system NAME`; systems without this option ignore the flag; may be repeated
     #[arg(short = 'o', long = "option", value_name = "KEY=VALUE")]
     pub options: Vec<String>,
-    /// Repeat each run once for each listed value of an option, with the same seed; `*` in a path selects all matching
-    /// files; example: 'etcd-bin=versions/*/etcd'
+    /// Repeat each run of a system with this option for each listed value, with the same seed; `*` in a path selects
+    /// all matching files; example: 'etcd-bin=versions/*/etcd'
     #[arg(long, value_name = "KEY=VALUE,...")]
     pub vary: Option<String>,
-    /// Maximum number of runs that execute at the same time [default: depends on the measured load; always 1 for ssh
-    /// and vagrant]
+    /// Maximum number of concurrent runs [default: depends on the environment, the processors and their load]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub jobs: Option<u32>,
-    /// Time limit for each run; a run that exceeds this limit is stopped and counts as failed [default: 5 minutes plus
-    /// twice --time-limit]
+    /// Time after which a run is stopped and counts as failed [default: 5 minutes plus twice --time-limit]
     #[arg(long, value_name = "TIME")]
     pub cell_limit: Option<Nanos>,
     /// Skip runs that are impossible on this machine, for example because a program is not installed; the table lists

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub struct ScenarioFolders {
-    /// Folder with your own scenarios; the flag may be repeated
+    /// Folder with your own scenarios; may be repeated
     #[arg(long = "scenarios", value_name = "DIR")]
     pub folders: Vec<PathBuf>,
 }

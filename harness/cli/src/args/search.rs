@@ -16,10 +16,10 @@ pub struct RepeatArgs {
     /// however, an explicitly given seed is reused for all runs
     #[arg(long, value_name = "N", group = "repeated", value_parser = clap::value_parser!(u64).range(1..))]
     pub repeat: Option<u64>,
-    /// Execute up to N runs, and stop at the first violation; with --fail-on hazard, also stop at the first hazard
+    /// Execute up to N runs, and stop at the first violation, or hazard with --fail-on hazard
     #[arg(long, value_name = "N", group = "repeated", value_parser = clap::value_parser!(u64).range(1..))]
     pub until_fail: Option<u64>,
-    /// Maximum number of repeated runs that execute at the same time [default: depends on the number of processors]
+    /// Maximum number of concurrent repeated runs [default: depends on the environment and the processors]
     #[arg(long, value_name = "N", requires = "repeated", value_parser = jobs())]
     pub jobs: Option<u32>,
 }
@@ -27,21 +27,21 @@ pub struct RepeatArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Search")]
 pub struct SearchArgs {
-    /// Time for the runs, which end at most one episode later [default without --runs and --only-scorecard: 60s in the
+    /// Time for the runs; active ones can end later [default without --runs, --failed and --only-scorecard: 60s in the
     /// simulator, otherwise 10m]
     #[arg(long, value_name = "TIME")]
     pub time: Option<Nanos>,
     /// Maximum number of runs
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: Option<u64>,
-    /// Stop at the first anomaly that causes exit code 1. With --first=CHECKER, stop at the first anomaly that CHECKER
-    /// reports
+    /// Stop at the first violation, or hazard with --fail-on hazard. With --first=CHECKER, stop at the first anomaly of
+    /// CHECKER
     #[arg(long, value_name = "CHECKER", num_args = 0..=1, require_equals = true)]
     pub first: Option<Option<String>>,
-    /// Maximum number of runs that execute at the same time [default: depends on the processors and their load]
+    /// Maximum number of concurrent runs [default: depends on the environment, the processors and their load]
     #[arg(long, value_name = "N", value_parser = jobs())]
     pub jobs: Option<u32>,
-    /// On real hosts, give each run the cluster, workload, rate, options and time limit of the plan
+    /// On real hosts, do not vary the cluster, workload, rate and options of the plan
     #[arg(long)]
     pub no_vary: bool,
     /// Method that selects the faults
@@ -50,23 +50,23 @@ pub struct SearchArgs {
     /// Do not shrink the fault schedules that cause anomalies
     #[arg(long)]
     pub no_shrink: bool,
-    /// Time for shrinking, after the runs [default on real hosts: half of --time]
+    /// Time for shrinking, after the runs [default on real hosts: half of --time, or 10m with only --runs]
     #[arg(long, value_name = "TIME", conflicts_with_all = ["no_shrink", "only_scorecard"])]
     pub shrink_time: Option<Nanos>,
     /// Run the scorecard and search no further, as `test` does
     #[arg(long)]
     pub only_scorecard: bool,
-    /// Scenarios of the scorecard, comma separated, or all; they run whatever faults the plan has, see
-    /// `list scenarios` [default: those whose faults the plan permits]
+    /// Scenarios of the scorecard, comma separated, or all; they ignore the plan's faults, see `list scenarios`
+    /// [default: those whose faults the plan permits; none with a script, --upgrade-to or --strategy random]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub scenario: Option<Vec<String>>,
-    /// Repeat only the scenarios that failed or had a hazard in the latest scorecard of the store, with its seed, and
+    /// Repeat only the scenarios that failed or had a hazard in the latest scorecard, by default with its seed, and
     /// compare the results
     #[arg(long, conflicts_with_all = ["scenario", "shard", "shrink_time"])]
     pub failed: bool,
     #[command(flatten)]
     pub folders: super::scenarios::ScenarioFolders,
-    /// Number of runs of each scenario; 3 measure the spread for a baseline, and 0 omits the scorecard
+    /// Planned runs of each scenario; 3 measure the spread for a baseline, and 0 omits the scorecard
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(..=100))]
     pub rounds: u32,
     #[command(flatten)]
@@ -74,12 +74,12 @@ pub struct SearchArgs {
     /// Neither read nor write the corpus (the fault schedules that earlier searches have saved)
     #[arg(long)]
     pub no_corpus: bool,
-    /// Folder in which the search saves fault schedules. Parallel searches (--shard) exchange schedules through this
-    /// folder every 30 s [default: STORE/corpus]
+    /// Folder in which a guided search saves fault schedules. Parallel searches (--shard) exchange them there about
+    /// every 30 s [default: STORE/corpus]
     #[arg(long, value_name = "DIR", conflicts_with = "no_corpus")]
     pub corpus: Option<PathBuf>,
-    /// Split the search into N parts and execute only part I. Each part has its own seed, and --runs is divided among
-    /// the parts
+    /// Split the search into N parts and execute only part I. Each part derives its seed from --seed, and gets a share
+    /// of --runs
     #[arg(long, value_name = "I/N", requires = "seed", value_parser = Shard::from_flag)]
     pub shard: Option<Shard>,
     /// Also print each row of the scorecard, the margins, the faults in each election phase, and the effect of each
@@ -105,7 +105,7 @@ pub struct ShrinkArgs {
     /// Preserve the anomaly that this checker reports [default: the first of the most severe anomalies]
     #[arg(long, value_name = "NAME")]
     pub checker: Option<String>,
-    /// Maximum number of runs [default: 6000 in the simulator, otherwise 60]
+    /// Maximum number of shrinking runs [default: 6000 in the simulator, otherwise 60]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(20..))]
     pub runs: Option<u32>,
     /// On real hosts, accept a shrunk schedule only if at least this percentage of trial runs reproduce the anomaly.
@@ -113,7 +113,7 @@ pub struct ShrinkArgs {
     #[arg(long, value_name = "PERCENT", default_value_t = DEFAULT_MIN_REPRODUCTION_PERCENT)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=65))]
     pub min_rate: u8,
-    /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
+    /// Maximum number of concurrent runs [default: depends on the environment and the processors]
     #[arg(long, value_name = "N", value_parser = jobs())]
     pub jobs: Option<u32>,
     /// Folder in which to store the run that replays the shrunk schedule
@@ -132,7 +132,8 @@ pub struct MutantsArgs {
     /// Maximum number of runs in each search
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: u64,
-    /// Number of searches for each mutant. The report shows the median result, and adds a p-value if N is at least 10
+    /// Number of searches for each mutant. The report shows the median. From 10 on, a comparison with random faults has
+    /// a p-value
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub repeats: u32,
     /// Seed from which the seeds of all searches are derived

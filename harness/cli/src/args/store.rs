@@ -10,20 +10,20 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Single run")]
 pub struct SingleRunArgs {
-    /// Print the faults that the seed selects, and start no hosts
+    /// Print the faults that the seed selects, and inject none
     #[arg(long, conflicts_with = "repeated")]
     pub dry_run: bool,
-    /// Choose faults as `search` does: events such as votes trigger the faults, and the fault durations depend on the
-    /// timers of the system
+    /// Choose faults as a simulated `search` does: events such as votes can trigger them, and their durations depend on
+    /// the timers of the system
     #[arg(long, conflicts_with_all = ["repeated", "every", "lasting"])]
     pub targeted: bool,
-    /// Keep the disks of the hosts; without this flag, they are deleted if the exit code is 0
+    /// local: keep the disks of the hosts, which are otherwise deleted after exit code 0
     #[arg(long, conflicts_with = "repeated")]
     pub keep_hosts: bool,
     /// Open the report in the browser
     #[arg(long, conflicts_with = "repeated")]
     pub open: bool,
-    /// Also print each fault and each change of the leader, the table of checkers, and the account of each hazard
+    /// Also print each fault and each change of the leader, the table of checkers, and accounts of hazards
     #[arg(short, long, conflicts_with = "quiet")]
     pub verbose: bool,
     /// Print no progress
@@ -47,8 +47,8 @@ pub struct CiArgs {
 pub enum BaselineCommand {
     /// Add the anomalies of stored runs, or the scorecard of a search, to a baseline (a file of known anomalies)
     ///
-    /// The baseline matches anomalies by system, planted bug, checker and severity, and in a scorecard also by
-    /// scenario. It does not compare their causes.
+    /// The baseline matches anomalies by system, planted bug, checker and severity. A row of a scorecard has the run's
+    /// name and the scenario in place of the first two. Causes do not count.
     Add {
         /// Folders of runs, or results of searches such as store/searches/latest
         #[arg(required = true, value_name = "RUN")]
@@ -74,7 +74,7 @@ pub struct ServeArgs {
 
 #[derive(Debug, Args)]
 pub struct DiffArgs {
-    /// Folder of the first run, or the file of a search in STORE/searches
+    /// Folder of the first run, or a file with a scorecard in STORE/searches
     pub a: PathBuf,
     /// The same for the second one; STORE/searches/latest is the latest scorecard
     pub b: PathBuf,
@@ -98,7 +98,7 @@ pub struct PruneArgs {
     /// Also delete runs with anomalies, unknown verdicts or failures
     #[arg(long, conflicts_with = "hosts_only")]
     pub all: bool,
-    /// Print the folders that would be deleted, without deleting them
+    /// Only print the folders that would be deleted
     #[arg(long)]
     pub dry_run: bool,
     /// Folder in which the runs are stored
@@ -165,15 +165,15 @@ pub struct ReportArgs {
     pub memory: u32,
     /// Run folder or history file
     pub path: PathBuf,
-    /// Output file [default: report.html in the run's folder]
+    /// Output file; a history file needs it [default: report.html in the run's folder]
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
     /// Draw the operations and their linearization under this model, as `check --model MODEL --html FILE` does; the
     /// default output file is linearization.html
     #[arg(long, value_parser = str::parse::<ModelKind>, conflicts_with = "messages")]
     pub model: Option<ModelKind>,
-    /// Draw the messages between two times in seconds, for example 10.6-11.5; needs a run with --env sim or --pcap; the
-    /// default output file is messages.html
+    /// Draw the messages between two times in seconds, for example 10.6-11.5; needs a built-in protocol, run with --env
+    /// sim or --pcap; the default output file is messages.html
     #[arg(long, value_name = "FROM-TO", value_parser = window)]
     pub messages: Option<(Nanos, Nanos)>,
     /// Open the report in the browser

@@ -31,7 +31,7 @@ pub enum Study {
 
 #[derive(Debug, Args)]
 pub struct MessageComplexityArgs {
-    /// Protocols, comma separated [default: all protocols of this project]
+    /// Protocols, comma separated [default: all that have a formula]
     #[arg(long, value_delimiter = ',')]
     pub systems: Vec<String>,
     /// Numbers of members, comma separated
@@ -42,7 +42,7 @@ pub struct MessageComplexityArgs {
     /// members
     #[arg(long, value_delimiter = ',', default_value = "sim")]
     pub env: Vec<Environment>,
-    /// Number of random member orders to test for each ring algorithm. The message counts are averaged
+    /// Number of random member orders for ring-chang-roberts. Their message counts are averaged
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub seeds: u32,
 }

@@ -50,13 +50,13 @@ pub struct SweepArgs {
     #[arg(long, value_name = "N", default_value_t = SweepOptions::default().occurrences)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
     pub occurrences: u32,
-    /// Stop at the first anomaly that causes exit code 1
+    /// Stop at the first violation, or hazard with --fail-on hazard
     #[arg(long)]
     pub first: bool,
     /// Try no more points after this time [default: no limit]
     #[arg(long, value_name = "TIME")]
     pub time: Option<Nanos>,
-    /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
+    /// Maximum number of concurrent runs [default: depends on the environment and the processors]
     #[arg(long, value_name = "N", value_parser = super::search::jobs())]
     pub jobs: Option<u32>,
     /// Also print the result of each point

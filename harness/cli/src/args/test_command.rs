@@ -35,7 +35,10 @@ const SHOWN: [(&str, &[&str]); 3] = [
 
 pub(super) fn arrange_flag(arg: Arg) -> Arg {
     let Some(name) = arg.get_long() else {
-        return arg.help("Plan file, compose file, or name from `list plans` [default: splitbrain.toml]");
+        return arg.help(
+            "Plan file, compose file, or name from `list plans` [default without --system or --candidate: \
+             splitbrain.toml]",
+        );
     };
     match SHOWN.iter().find(|(_, names)| names.contains(&name)) {
         Some((heading, _)) => arg.help_heading(heading),
@@ -45,7 +48,8 @@ pub(super) fn arrange_flag(arg: Arg) -> Arg {
 
 #[derive(Debug, Args)]
 pub struct TestArgs {
-    /// Scenarios to run, comma separated, see `list scenarios` [default: all that apply to the plan]
+    /// Scenarios to run, comma separated, see `list scenarios` [default: all that apply, within --faults and --targets,
+    /// without unrequested clock faults or power cuts of your machines]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub scenario: Option<Vec<String>>,
     /// Repeat the scenarios that failed or had a hazard in the latest scorecard, often enough to trust a fix
@@ -53,10 +57,10 @@ pub struct TestArgs {
     pub failed: bool,
     #[command(flatten)]
     pub folders: super::scenarios::ScenarioFolders,
-    /// Number of runs of each scenario; use 3 for a baseline
+    /// Planned runs of each scenario; use 3 for a baseline
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub rounds: u32,
-    /// Stop at the first anomaly that causes exit code 1
+    /// Stop at the first violation, or hazard with --fail-on hazard
     #[arg(long)]
     pub first: bool,
     /// Run all scenarios even if the system fails without a fault
@@ -65,7 +69,7 @@ pub struct TestArgs {
     /// Start no more scenarios after this time [default: no limit]
     #[arg(long, value_name = "TIME")]
     pub time: Option<Nanos>,
-    /// Maximum number of runs that execute at the same time [default: depends on the processors and their load]
+    /// Maximum number of concurrent runs [default: depends on the environment, the processors and their load]
     #[arg(long, value_name = "N", value_parser = jobs())]
     pub jobs: Option<u32>,
     #[command(flatten)]
