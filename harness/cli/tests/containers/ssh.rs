@@ -139,7 +139,7 @@ fn errors_name_the_host_and_a_remedy() {
         &base(&good.replace(&hosts.ports[1].to_string(), "1")),
         &["127.0.0.1:1", "refused the connection"],
     );
-    check(&base(&hosts.list("root", 2)), &["3 hosts", "--nodes"]);
+    check(&base(&hosts.list("root", 2)), &["3 hosts", "add hosts"]);
     // The hosts do not accept the new key.
     let wrong = bench.dir.path().join("wrong");
     sh(
