@@ -7,6 +7,7 @@ from cases import Case
 
 UNGUARDED = {"turn-not-locked", "job-not-locked", "claim-not-atomic", "check-then-act"}
 EARLY_RELEASE = UNGUARDED | {"change-in-two-steps", "job-lock-too-short"}
+SILENCES = {"pause", "pause-in-lock", "partition", "database-is-cut-off"}
 RIGHT: dict[str, set[str]] = {
     "none": set(),
     "no-lock": UNGUARDED,
@@ -29,9 +30,13 @@ def named(folder: Path) -> dict[str, str]:
 
 
 def right(case: Case) -> set[str]:
-    """A write without a condition is unfenced in each program."""
-    is_fenced = case.write in ("optimistic", "idempotency-key")
-    return RIGHT[case.mistake] | (set() if is_fenced else {"unfenced-write"})
+    """A write without a condition is unfenced in each program, and no program limits the time of an idle session."""
+    causes = set(RIGHT[case.mistake])
+    if case.write not in ("optimistic", "idempotency-key"):
+        causes.add("unfenced-write")
+    if case.lock.startswith("advisory") and case.fault in SILENCES:
+        causes.add("lock-outlives-contact")
+    return causes
 
 
 def wrong(case: Case, folder: Path) -> list[str]:
