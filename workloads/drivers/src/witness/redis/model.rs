@@ -56,6 +56,8 @@ pub(super) struct Key {
     is_exclusive: bool,
     /// Whether a client has counted in the key, as for a fencing token. Such a key is no lock.
     is_counter: bool,
+    /// Whether the value is the number of holders: a holder has changed it from 1 to 0. The key is then free at 0.
+    counts_holders: bool,
     /// See [`LockEvent::rewritten`].
     is_rewritten: bool,
     /// The strongest demand of each host since the last lock ended. The holder is among them.
@@ -215,10 +217,18 @@ impl Key {
         }
     }
 
+    fn is_free_with(&self, content: &Content) -> bool {
+        self.counts_holders && content.value == b"0"
+    }
+
     fn write(&mut self, value: Vec<u8>, expiry: Option<i64>, origin: Origin) {
         let content = Content { value, expiry };
         let holder = origin.sender;
-        if let Some(old) = self.lock.clone() {
+        let is_own_unit = |old: &Lock| old.content.value == b"1" && holder.is_some() && old.holder == holder;
+        self.counts_holders |= content.value == b"0" && self.lock.as_ref().is_some_and(is_own_unit);
+        if self.is_free_with(&content) {
+            return self.set_expiry(Some(i64::MIN), origin);
+        } else if let Some(old) = self.lock.clone() {
             let is_same_token = old.content.value == content.value && content.value.len() >= TOKEN_BYTES;
             if is_same_token || (holder.is_some() && old.holder == holder) {
                 let holder = old.holder.or(holder);
@@ -489,7 +499,7 @@ impl Model {
         let Some(key) = self.keys.get_mut(name) else {
             return Vec::new();
         };
-        let found = found.filter(|_| !key.is_counter);
+        let found = found.filter(|found| !key.is_counter && !key.is_free_with(found));
         let is_token = found.as_ref().is_some_and(|found| found.value.len() >= TOKEN_BYTES);
         let is_right = match (key.lock.as_ref().map(|lock| &lock.content), &found) {
             (Some(expected), Some(found)) => expected.matches(found),

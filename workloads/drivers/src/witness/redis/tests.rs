@@ -127,6 +127,13 @@ fn a_counter_is_no_lock() {
 }
 
 #[test]
+fn a_key_that_counts_its_holders_is_free_at_zero() {
+    let script = "0 c1 SET k 0 NX PX 900; 1 c1 SET k 1 PX 900; 50 = 1 901; 100 c1 SET k 0 PX 900; 150 = 0 1000; \
+                  200 c2 SET k 0 NX PX 900; 201 c2 SET k 1 PX 900; 250 = 1 1101";
+    assert_eq!(events(script)[2..], ["Released c1 by c1", "Granted c2 by c2 900"]);
+}
+
+#[test]
 fn a_line_has_binary_words_and_may_be_cut_off() {
     let command = Command::parse(br#"+17.250000 [3 [::1]:80] "SET" "a\"\\\xff\n" "" "cut"#).unwrap();
     assert_eq!((command.time, command.database, command.client), (17250, 3, "[::1]:80"));
