@@ -4,6 +4,7 @@
 //!
 //! If an injection fails, the fault stays in the ledger, because a part of the fault may have taken effect. In the heal
 //! phase, the nemesis tries once more to heal each fault in the ledger.
+use crate::topology::Topology;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind};
 use splitbrain_core::impairment::Impairment;
 use splitbrain_core::script::{Condition, ScheduledFault};
@@ -93,10 +94,10 @@ impl OpenFault {
     }
 
     /// Ends the fault at the time of `event`, if the fault waits for this event.
-    fn end_early(&mut self, event: &Event) {
+    fn end_early(&mut self, event: &Event, topology: &Topology) {
         if self
             .until
-            .take_if(|until| !until.matching_hosts(event).is_empty())
+            .take_if(|until| !topology.matching_hosts(until, event).is_empty())
             .is_none()
         {
             return;
@@ -402,8 +403,8 @@ impl Ledger {
         others.any(|fault| blocks(&fault.effect.injection))
     }
 
-    pub(crate) fn notify(&mut self, event: &Event) {
-        self.open.iter_mut().for_each(|fault| fault.end_early(event));
+    pub(crate) fn notify(&mut self, event: &Event, topology: &Topology) {
+        self.open.iter_mut().for_each(|fault| fault.end_early(event, topology));
         let (step, heals) = match &event.body {
             Body::Fault(step) => (step, false),
             Body::Heal(step) => (step, true),

@@ -410,7 +410,7 @@ impl Nemesis {
     #[inline(never)]
     fn apply_event(&mut self, event: &Event) {
         self.idle_until = Nanos::ZERO;
-        self.ledger.notify(event);
+        self.ledger.notify(event, &self.topology);
         self.caught_writes.apply_event(event, self.leaders.holders.shape());
         for (fault, catch) in &self.caught_writes.0 {
             self.ledger.move_end(*fault, |lasting| {

@@ -1,7 +1,8 @@
 //! Lists of the hosts of a run, selected by role.
 use splitbrain_core::deploy::OBSERVED_PROCESS;
 use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT, process_of_unit};
-use splitbrain_core::{FaultKind, HostRole, HostSpec, Name, Plan};
+use splitbrain_core::script::{Condition, Trigger};
+use splitbrain_core::{Body, Event, FaultKind, HostRole, HostSpec, Name, Plan};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Topology {
@@ -115,5 +116,18 @@ impl Topology {
 
     pub(crate) fn role(&self, name: Name) -> Option<HostRole> {
         self.hosts.iter().find(|host| host.name == name).map(|host| host.role)
+    }
+
+    /// Returns the hosts for which `event` satisfies `condition`. An `Elected` event also matches the trigger
+    /// `server-elected` if the new leader is a server or a member.
+    pub(crate) fn matching_hosts<'a>(&self, condition: &Condition, event: &'a Event) -> &'a [Name] {
+        match (condition, &event.body) {
+            (Condition::Event(Trigger::ServerElected), Body::Elected { host, .. })
+                if self.role(*host) != Some(HostRole::Candidate) =>
+            {
+                std::slice::from_ref(host)
+            }
+            _ => condition.matching_hosts(event),
+        }
     }
 }

@@ -43,21 +43,8 @@ impl RecentRoles {
                     .take_if(|leader| event.killed_or_exited_hosts().contains(leader));
             }
         }
-        let elected = matching_hosts(&Condition::Event(Trigger::ServerElected), event, topology);
+        let elected = topology.matching_hosts(&Condition::Event(Trigger::ServerElected), event);
         self.raft_leader = elected.first().copied().or(self.raft_leader);
-    }
-}
-
-/// Returns the hosts for which `event` satisfies `condition`. An `Elected` event also matches the trigger
-/// `server-elected` if the new leader is a server or a member.
-fn matching_hosts<'a>(condition: &Condition, event: &'a Event, topology: &Topology) -> &'a [Name] {
-    match (condition, &event.body) {
-        (Condition::Event(Trigger::ServerElected), Body::Elected { host, .. })
-            if topology.role(*host) != Some(HostRole::Candidate) =>
-        {
-            std::slice::from_ref(host)
-        }
-        _ => condition.matching_hosts(event),
     }
 }
 
@@ -78,7 +65,7 @@ fn leader_of_key(
         };
         return condition.matching_hosts(&own).first().copied();
     }
-    let mut hosts = matching_hosts(condition, event, topology).iter().copied();
+    let mut hosts = topology.matching_hosts(condition, event).iter().copied();
     hosts.find(|host| holders.of(key).any(|(holder, _)| holder == *host))
 }
 
@@ -134,7 +121,8 @@ impl Triggers {
             let when = planned.entry.when.as_ref();
             let host = when.and_then(|when| match planned.entry.of.as_ref().and_then(Target::key) {
                 Some(key) => leader_of_key(when, key, event, topology, holders),
-                None => matching_hosts(when, event, topology)
+                None => topology
+                    .matching_hosts(when, event)
                     .iter()
                     .copied()
                     .find(|host| is_selected(&planned.entry.of, *host)),

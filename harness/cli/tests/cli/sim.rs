@@ -236,3 +236,15 @@ fn a_run_without_faults_says_so() {
     };
     assert!(says_so("none") && !says_so("kill"));
 }
+
+#[test]
+fn the_election_of_a_member_ends_a_fault_that_waits_for_a_server() {
+    let bench = Bench::new();
+    let fault = "{ at = '1s', fault = 'pause', target = 'leader', lasting = '8s', until = 'server-elected' }";
+    let plan = format!("environment = 'sim'\ntime-limit = '12s'\nscript = [{fault}]");
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    bench.run("run plan.toml --seed 1").exits(0);
+    let mut events = bench.history("raft").events.into_iter();
+    let healed = events.find(|event| matches!(event.body, splitbrain_core::Body::Heal(_)));
+    assert!(healed.unwrap().time < splitbrain_core::Nanos::secs(4));
+}
