@@ -272,10 +272,11 @@ fn explained_until(breach: Breach, fault: &LoggedFault, now: Nanos) -> Option<Na
         let noticed = rivals.noticed.filter(|_| fault.kind == FaultKind::Clock);
         return Some(delayed.min(end.min(noticed.unwrap_or(end)) + notice));
     }
+    let has_expired = |host: &Name| lock_servers::has_expired_in_redis(state, *host, rivals.began);
     let misled_until = match fault.action.hosts().iter().any(|host| is_server(state, *host)) {
         _ if is_on_network => fault.to + aftermath(fault),
         true => misled_by_servers(breach, fault, now)?,
-        false if fault.kind == FaultKind::Clock => fault.to.min(rivals.began),
+        false if fault.kind == FaultKind::Clock && !rivals.stale.iter().all(has_expired) => fault.to.min(rivals.began),
         false => return None,
     };
     let known = lost_contact(state, rivals).min(rivals.noticed.unwrap_or(Nanos::MAX));

@@ -101,12 +101,28 @@ pub(crate) fn go_on_serving(state: &State, fault: &LoggedFault, hosts: &[Name], 
 
 /// Returns `true` if `host` had itself given back its last lock before `time`, and `fault` has not delayed this.
 pub(crate) fn has_given_back(state: &State, fault: &LoggedFault, host: Name, time: Nanos) -> bool {
-    let grants = state.grants.grants().iter();
-    let own = grants.filter(|grant| grant.holder == Some(host) && grant.from().time < time);
-    own.max_by_key(|grant| grant.until()).is_some_and(|last| {
+    last_grant(state, host, time).is_some_and(|last| {
         let end = last.until();
         is_given_back(last) && end <= time && !fault.is_active_in(end - notice_time(state), end)
     })
+}
+
+/// Returns `true` if Redis had let the last lock of `host` expire before `time`. The clock of a successor has no part
+/// in this. With other servers that name the holder, it is the successor that decides on the expiry.
+pub(crate) fn has_expired_in_redis(state: &State, host: Name, time: Nanos) -> bool {
+    last_grant(state, host, time).is_some_and(|last| {
+        let witness = state.grants.witnesses().get(&last.server);
+        let has_expired = last
+            .end()
+            .is_some_and(|(at, end)| end.change == LockChange::Expired && at.time - end.age <= time);
+        has_expired && witness.is_some_and(|witness| witness.last.server == LockServer::Redis)
+    })
+}
+
+fn last_grant(state: &State, host: Name, time: Nanos) -> Option<&Grant> {
+    let grants = state.grants.grants().iter();
+    let own = grants.filter(|grant| grant.holder == Some(host) && grant.from().time < time);
+    own.max_by_key(|grant| grant.until())
 }
 
 fn may_be_of(grant: &Grant, hosts: &[Name]) -> bool {

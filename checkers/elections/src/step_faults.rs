@@ -68,7 +68,7 @@ impl Checker for StepFaults {
     fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let mut catches = state.caught_steps.0.values();
+        let catches = state.caught_steps.0.values();
         let why = match catches
             .clone()
             .next()
@@ -78,9 +78,10 @@ impl Checker for StepFaults {
             Some((true, step)) => format!("no target sent {step}, or the server refused it each time"),
             None => "the fault found no target".into(),
         };
-        match catches.find_map(describe) {
-            Some(summary) => Verdict::new(STEPS, summary, Vec::new()),
-            None => Verdict::unknown(STEPS, format!("not tested: {why}")),
+        let caught: Vec<_> = catches.filter_map(describe).collect();
+        match caught.is_empty() {
+            false => Verdict::new(STEPS, caught.join(", then "), Vec::new()),
+            true => Verdict::unknown(STEPS, format!("not tested: {why}")),
         }
     }
 }

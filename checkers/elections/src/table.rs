@@ -39,7 +39,7 @@ table! {
     JobOverlap: Promised, Nearby, [ExclusiveWork];
     /// two turns overlap
     BrokenTurn: Promised, None, [ExclusiveWork];
-    /// the history shows that a fault has ended the lock of one of these turns
+    /// the history shows that a fault has ended the lock of one of these turns, and the plan allows this fault
     LongTurn: Hazard, None, [ExclusiveWork];
     /// a turn comes after less than half of its period
     EarlyTurn: Violation, None, [Period];
@@ -64,7 +64,7 @@ table! {
     Repetition: Promised, Nearby, [ExactlyOnce];
     /// a job starts twice, but its writes or rows show one run
     SecondStart: Hazard, Nearby, [ExactlyOnce];
-    /// after a fault, a write of a job is repeated that may be idempotent
+    /// after a fault, a write of a job is repeated that may be idempotent, and the plan does not state `exactly-once`
     Retry: Hazard, Nearby, [ExactlyOnce];
     /// after the fault `lost-answer`, a write of a job is repeated that may be idempotent
     UnansweredRetry: Hazard, None, [ExactlyOnce];
@@ -158,7 +158,8 @@ impl Reach {
         (
             Reach::Nearby,
             "nearby",
-            "on a host of the fact or on servers that matter, during the fact or at most N before it",
+            "on a host of the fact or on servers that matter, during the fact or shortly before it; damaged files \
+             count at any earlier time",
         ),
         (
             Reach::Earlier,
@@ -173,7 +174,7 @@ impl Reach {
         (
             Reach::AnyHost,
             "any host",
-            "during the fact or at most N before it, and the fact must end; lost state also explains later facts",
+            "during the fact or shortly before it, and the fact must end; lost state also explains later facts",
         ),
         (
             Reach::Vacancy,
@@ -183,7 +184,7 @@ impl Reach {
         (
             Reach::Data,
             "data",
-            "on any host, within N of the acknowledgement of each lost row, or a later kill or damage of a disk",
+            "on any host, within N of the acknowledgement of each lost row, or a later kill, or any damage of a disk",
         ),
         (
             Reach::Rows,

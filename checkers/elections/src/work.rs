@@ -68,6 +68,11 @@ fn next_line<'a>(shift: &Shift<'a>, time: Nanos) -> Option<&'a Line> {
         .get(shift.lines.partition_point(|line| line.earliest < time))
 }
 
+fn reign_of<'s>(shift: &Shift, state: &'s State) -> Option<&'s ReignInterval> {
+    let mut reigns = state.beliefs.reigns().iter();
+    reigns.rfind(|reign| reign.host == shift.host && reign.first_evidence == shift.since)
+}
+
 /// Returns alternating turns whose work happened at or after `time`. The first side begins.
 fn alternate(sides: [&[Shift]; 2], time: Nanos) -> impl Iterator<Item = Turn> {
     sides.into_iter().cycle().scan(time, |time, side| {
@@ -134,11 +139,7 @@ impl<'a> Overlap<'a> {
 
     /// Returns the reigns in which the hosts worked, or `None` if a host worked without an election.
     fn reigns<'s>(&self, state: &'s State) -> Option<Vec<&'s ReignInterval>> {
-        let reign = |shift: &Shift| {
-            let mut reigns = state.beliefs.reigns().iter();
-            reigns.rfind(|reign| reign.host == shift.host && reign.first_evidence == shift.since)
-        };
-        self.shifts().map(reign).collect()
+        self.shifts().map(|shift| reign_of(shift, state)).collect()
     }
 
     fn rivals(&self, state: &State) -> Rivals {
@@ -163,7 +164,13 @@ impl<'a> Overlap<'a> {
     /// Returns `true` if all hosts still worked when the run ended.
     fn lasts(&self, state: &State) -> bool {
         let [before, last] = [3, 1].map(|n| self.chain[self.chain.len() - n].at.time);
-        state.is_at_end(last, last - before)
+        let has_stopped = |shift: &Shift| {
+            let end = reign_of(shift, state).and_then(|reign| reign.end.as_ref());
+            end.is_some_and(|(at, _)| {
+                shift.lines.iter().all(|line| line.at < *at) && !state.is_at_end(at.time, Nanos::ZERO)
+            })
+        };
+        state.is_at_end(last, last - before) && !self.shifts().any(has_stopped)
     }
 
     /// Returns the lines of the first turns, each with its shift.

@@ -10,7 +10,7 @@
 //! - No server showed an election lock in this time whose holder was A, or was unknown.
 //!
 //! A leader knows when its lease expires, but not when a server loses or revokes it. In this case, its work counts
-//! only after the notice time.
+//! only after the notice time. A process that never had the lock has no loss to notice, and none of its writes is late.
 use super::{ElectionLock, Hold, began, election_locks, margin, quorum, without_lock};
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::{self, Part, Rivals};
@@ -142,6 +142,28 @@ impl Trespass<'_> {
             .all(|grant| self.loss(grant).is_some_and(|(_, event)| is_own_doing(event)))
     }
 
+    /// Returns `true` if the rival has been the only holder since the start of the host's process.
+    fn has_never_held(&self, state: &State) -> bool {
+        let is_only_holder = |grant: &&Grant| {
+            let mut earlier = self.lock.holds.iter().filter(|hold| hold.grant.from() < grant.from());
+            let is_first = !grant.is_found() && earlier.all(|hold| hold.holder == Some(self.rival));
+            let restart = state.fault_log.next_restart(self.host, grant.from().time);
+            is_first || restart.is_some_and(|at| at < self.lines[0].earliest)
+        };
+        let mut reigns = state.beliefs.reigns().iter();
+        // A witness that polls can miss a short grant.
+        let has_claimed = !state.shape.follows_writes() && reigns.any(|reign| self.is_of_process(reign, state));
+        !has_claimed && self.grants.iter().all(is_only_holder)
+    }
+
+    /// Returns `true` if the process that has worked had begun `reign` before.
+    fn is_of_process(&self, reign: &ReignInterval, state: &State) -> bool {
+        let from = reign.first_evidence.time;
+        let work = self.lines[0].at.time;
+        let restart = state.fault_log.next_restart(self.host, from);
+        reign.host == self.host && from <= work && restart.is_none_or(|at| work < at)
+    }
+
     fn story(&self) -> (Vec<String>, Vec<Position>) {
         let Trespass { host, rival, .. } = self;
         let grant = self.grants[0];
@@ -186,7 +208,8 @@ impl Trespass<'_> {
         );
         let mut found = fact(GUARANTEE, title, story, &evidence, &[*host, *rival]).lasting(lines[0].at.time, last);
         let notice = excuses::notice_time(state);
-        let noticed = if self.was_foreseeable() {
+        let has_never_held = self.has_never_held(state);
+        let noticed = if has_never_held || self.was_foreseeable() {
             Nanos::ZERO
         } else {
             granted + notice + CONFIRMATION
@@ -195,7 +218,9 @@ impl Trespass<'_> {
             let line = lines.iter().find(|line| line.earliest >= time.max(noticed))?;
             Some((line.earliest, line.at.time))
         };
-        if lines
+        if has_never_held {
+            found.title += ", which it never had";
+        } else if lines
             .iter()
             .all(|line| line.is_write && line.earliest <= lines[0].at.time)
         {

@@ -51,6 +51,8 @@ pub(crate) enum Fact {
     ClaimedWithoutServer,
     /// An old leader led again directly after its restart, beside its successor.
     ClaimedAfterRestart,
+    /// A host that had waited for the lock through a silence of more than a lease began to lead without a new claim.
+    ClaimedAfterLongWait,
     /// A standby whose wall clock was ahead became the rival of a healthy leader.
     ClaimedWithClockAhead,
     /// A healthy leader had a rival directly after a standby had got SIGTERM.
@@ -85,6 +87,8 @@ pub(crate) enum Fact {
     DeposedByReturn,
     /// An old leader that returned from a partition deposed its successor.
     DeposedByOldLeader,
+    /// A member that had restarted deposed the leader, and did not succeed it.
+    DeposedByRestart,
     /// An epoch had a second reign after a restart.
     EpochRepeated,
     /// Nobody led after a crash, not even a process that started after the lease.
@@ -213,6 +217,8 @@ pub(crate) enum Fact {
     ExpiryGrew,
     /// A host led beside the holder of the lock, and its process never had a grant.
     LedWithoutGrant,
+    /// The same for one unit of work.
+    WorkedOnceWithoutGrant,
     /// A leader released its lock, and went on.
     LedAfterOwnRelease,
     /// The lock of a healthy leader expired, and no leader ever renewed it.

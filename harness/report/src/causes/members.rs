@@ -101,14 +101,21 @@ fn of_minority(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     Some(clue.lasting(anomaly.to - anomaly.from))
 }
 
-/// Only a cut makes a running member start elections that it cannot win.
+/// A cut makes a running member start elections that it cannot win. A restart can do so too.
 fn of_disruption(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let fault = course.faults.iter().rfind(|fault| fault.from <= anomaly.from)?;
     let leader = course.reigns.iter().rfind(|reign| reign.from <= fault.from)?;
     let away = course.candidates().find(|host| lacks_majority(course, fault, *host));
     let is_cut = fault.action.cut_links().is_some() && course.plan.deploy.quorum == Some(true);
     let clue = |fact| Clue::new(fact, leader.host).about(&fault.description);
+    // A member with a priority takes the lead on purpose.
+    let next = course.reigns.iter().find(|reign| reign.from > anomaly.from);
+    let is_restarted =
+        |host: Name| stops(&fault.action, host) && host != leader.host && next.is_some_and(|next| next.host != host);
     match away {
+        _ if course.plan.deploy.quorum == Some(true) && course.candidates().any(is_restarted) => {
+            Some(clue(Fact::DeposedByRestart))
+        }
         _ if !is_cut || anomaly.from > fault.to + fault.duration() + course.notice() => None,
         None => Some(clue(Fact::FlappedInCut)),
         Some(host) if host == leader.host => Some(clue(Fact::DeposedByOldLeader)),

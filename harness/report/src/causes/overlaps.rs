@@ -6,6 +6,8 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Reign, SLACK};
 use super::grants;
 use super::sequence::has_race_before;
+use splitbrain_analysis::election_locks::NEAR;
+use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{Action, Anomaly, Epoch, Guarantee, Name, Nanos, Severity};
 
 /// Fewest work lines after a step-down that show more than the end of one unit of work.
@@ -28,6 +30,7 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
             true => grants::of_loss(course, old, new)
                 .or_else(|| intrusion(course, new, old).or_else(|| intrusion(course, old, new)))
                 .or_else(|| grants::without_grant(course, new, old).or_else(|| grants::without_grant(course, old, new)))
+                .or_else(|| long_wait(course, new, old).or_else(|| long_wait(course, old, new)))
                 .or_else(|| race(course, old, new))
                 .or_else(|| overstay(course, old, new)),
             false => without_lock(course, old, new),
@@ -75,9 +78,11 @@ fn retransmission(course: &Course, old: &Reign, new: &Reign, clue: &Clue) -> Opt
 /// Returns a clue if `host` worked beside the leader, without an election and without a grant.
 fn unelected_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue> {
     let times = course.work.get(&host)?.iter().copied();
-    let mut times = times.filter(|at| (anomaly.from..=anomaly.to).contains(at));
+    // A write has the time of its sending.
+    let mut times = times.filter(|at| (anomaly.from - SLACK..=anomaly.to).contains(at));
     let from = times.next()?;
-    let until = times.next_back()?;
+    let last = times.next_back();
+    let until = last.unwrap_or(from + NEAR);
     let work = Reign {
         host,
         epoch: Epoch::NONE,
@@ -90,7 +95,9 @@ fn unelected_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue
         .reigns
         .iter()
         .filter(|reign| reign.host != host && reign.from <= from);
-    grants::without_grant(course, &work, leaders.next_back()?)
+    let clue = grants::without_grant(course, &work, leaders.next_back()?)?;
+    let fact = last.map_or(Fact::WorkedOnceWithoutGrant, |_| clue.fact);
+    Some(Clue { fact, ..clue })
 }
 
 fn late_work(course: &Course, reign: &Reign, anomaly: &Anomaly) -> Option<Clue> {
@@ -184,6 +191,24 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
             .lasting(claim.until - fault.to)
             .about(&fault.description),
     )
+}
+
+/// Returns a clue if the servers had accepted no request of the host of `claim` since a silence that outlasted its
+/// lease, and no fault had affected the reign of `other`.
+fn long_wait(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
+    let mut changes = course.steps.get(&claim.host)?.iter().filter(|step| !step.reads);
+    let last = changes.rfind(|step| step.sent <= claim.from && step.outcome == WriteOutcome::Ok)?;
+    let is_long = |(effect, fault): &(Effect, &Fault)| {
+        matches!(effect, Effect::Silence | Effect::Paused) && last.sent < fault.from && fault.duration() > course.lease
+    };
+    let hits = course.hits(claim.host, last.sent, claim.from);
+    let (_, fault) = hits.into_iter().find(is_long)?;
+    let mut of_other = course
+        .hits(other.host, other.from, other.from.max(claim.from))
+        .into_iter();
+    let clue = Clue::new(Fact::ClaimedAfterLongWait, claim.host).beside(other.host, course.overlap(claim, other));
+    (fault.to <= claim.from + SLACK && of_other.all(|(_, fault)| fault.to <= other.from + SLACK))
+        .then(|| clue.lasting(claim.from - last.sent).about(&fault.description))
 }
 
 /// Returns a clue if two hosts that reached the servers took a free lock at once. A program that ignores its lock has

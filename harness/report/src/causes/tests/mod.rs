@@ -531,6 +531,15 @@ fn a_late_answer_is_no_cause_if_the_work_outlasts_each_lost_lock() {
 }
 
 #[test]
+fn a_restart_that_deposes_the_leader_needs_another_sign_of_a_missing_pre_vote() {
+    let restart = harm(Fact::DeposedByRestart);
+    let cut = harm(Fact::DeposedByReturn);
+    assert!(diagnose(&[("standby-crashes", &restart)]).is_empty());
+    let found = diagnose(&[("standby-crashes", &restart), ("standby-is-cut-off", &cut)]);
+    assert_eq!((found[0].name.as_str(), found[0].rows.len()), ("no-pre-vote", 2));
+}
+
+#[test]
 fn a_lost_answer_is_no_cause_of_harm_that_a_scenario_shows_too() {
     let lost = harm(Fact::HarmedByLostAnswer);
     let idle = harm(Fact::HeldWithoutWork);
