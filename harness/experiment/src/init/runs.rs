@@ -217,6 +217,8 @@ impl<'a> Runs<'a> {
     /// Watches some ticks of the schedule, without faults.
     fn survey_ticks(&mut self) -> Result<Vec<Finding>, Error> {
         let harness = self.harness;
+        // This survey keeps no evidence, and that of another program would mislead.
+        let _ = std::fs::remove_file(harness.store.join(EVIDENCE_FILE));
         let paced = self.surveyed.at_speed(self.surveyed.speed.unwrap_or(Speed::Auto));
         let experiment = harness.prepare(&paced, RunOptions::default())?;
         let members = self.members(&experiment.header().hosts)?;

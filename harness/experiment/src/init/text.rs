@@ -274,12 +274,16 @@ impl Discovery {
     fn attempts(&self) -> Vec<String> {
         let finding = &self.finding;
         let mut lines: Vec<_> = finding.obstacle.clone().into_iter().collect();
+        let unclear = format!(
+            "No choice was clear enough. If only one replica may do number {0}, select it with --pick {0}.",
+            finding.question.suggested
+        );
         lines.push(String::from(
             match (finding.hosts.is_empty(), finding.dropped.is_empty()) {
                 (true, _) => {
                     "No two hosts run the same program. Add replicas, or name them in the key candidates of [compose]."
                 }
-                _ if !finding.question.choices.is_empty() => "No choice was clear enough. Select one with --pick.",
+                _ if !finding.question.choices.is_empty() => &unclear,
                 (_, true) => "All replicas showed the same, in their output and on their ports. Did one of them lead?",
                 _ => "No signal was proven. These were dropped, the best guess first:",
             },

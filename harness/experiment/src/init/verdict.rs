@@ -243,6 +243,7 @@ impl<'a> Transcript<'a> {
         for mut what in std::iter::from_fn(|| process.observer.take_event()).collect::<Vec<_>>() {
             if let UnsolicitedEvent::Job { key, .. } | UnsolicitedEvent::JobFinished { key } = &mut what
                 && key.is_empty()
+                && self.header.plan.deploy.schedule.is_some()
             {
                 *key = format!("of tick {}", self.ticks);
             }

@@ -372,7 +372,9 @@ impl Trial {
             .leader()
             .filter(|reign| is_fault_free_over && is_fresh(reign.start));
         let leader = leader.map(|reign| reign.host);
-        if leader.is_none() && waited > setting.patience {
+        if leader.is_none() && self.bug.is_some() && waited > LATE {
+            self.tasks.clear();
+        } else if leader.is_none() && waited > setting.patience {
             let why = "no host showed it after the faults were healed".to_string();
             self.dropped.push((self.signals.remove(0), why));
             self.tasks.retain(|_| !self.signals.is_empty());
@@ -538,6 +540,9 @@ impl Trial {
             } else {
                 Stage::Settling
             });
+        } else if self.bug.is_some() {
+            self.signals = learned;
+            return Some(Stage::Settling);
         } else if !moved && self.has_no_failover(&episode, view, setting) {
             return Some(Stage::Settling);
         } else if self.tests.is_empty() && is_learning && !moved {
@@ -611,6 +616,10 @@ impl Trial {
         }
         self.signals.truncate(1);
         self.tasks.clear();
+        // Without a successor, only the end of its server makes a leader show its step-down.
+        let lacks_step_down = self.signals[0].observe.deposed.is_none() && self.proof_start.is_none();
+        self.tasks
+            .extend(setting.server.filter(|_| lacks_step_down).map(|_| Task::Outage));
         true
     }
 

@@ -72,8 +72,16 @@ impl List {
             Some(Subject::Work(..)) => work[doubtful].is_convincing(),
             other => other.is_some(),
         };
+        let is_lock = |subject: &Subject| match subject {
+            Subject::Work(id, _) => all.iter().any(|activity| activity.id == *id && activity.is_locking),
+            Subject::Election(_) => false,
+        };
+        let skipped = match has_better {
+            true => doubtful,
+            false => subjects.iter().position(|subject| !is_lock(subject)).unwrap_or(0),
+        };
         let question = Question {
-            suggested: if has_better { doubtful + 1 } else { 1 },
+            suggested: skipped + 1,
             service: service.into(),
             seconds: service_recording.view.now().0 / Nanos::secs(1).0,
             choices,

@@ -1,6 +1,6 @@
 //! Takes the constant parts from a log line, and turns them into a pattern.
 use super::message::{message, message_field};
-use super::words::Rank;
+use super::words::{Rank, from_any_role};
 use regex::Regex;
 use std::cmp::Reverse;
 use std::sync::LazyLock;
@@ -63,7 +63,7 @@ impl Phrase {
     pub fn pattern(&self) -> String {
         self.0
             .iter()
-            .map(|part| regex::escape(part))
+            .map(|part| from_any_role(regex::escape(part)))
             .collect::<Vec<_>>()
             .join(".*")
     }

@@ -147,6 +147,21 @@ pub fn with_other_role(pattern: &str) -> Option<String> {
     roles.find_map(|(old, new)| pattern.contains(old).then(|| pattern.replace(old, new)))
 }
 
+/// Lets the pattern of a promotion match both roles from which a member can become the leader.
+pub fn from_any_role(pattern: String) -> String {
+    let old = PROMOTION.captures(&pattern).and_then(|found| found.get(1));
+    match old.and_then(|old| Some((old.range(), with_other_role(old.as_str())?))) {
+        Some((range, other)) => {
+            let mut roles = [&pattern[range.clone()], &other];
+            roles.sort_unstable();
+            let before = &pattern[..range.start];
+            let after = &pattern[range.end..];
+            format!("{before}(?:{}){after}", roles.join("|"))
+        }
+        None => pattern,
+    }
+}
+
 /// Returns the words with which a line reports a lost connection.
 pub fn disconnection(line: &str) -> Option<&str> {
     Some(DISCONNECTION.find(line)?.as_str())
@@ -261,6 +276,14 @@ mod tests {
         for line in ["sent a critical alert", r#"synced err="""#, r#"synced error="<nil>""#] {
             assert!(!is_error_report(line), "{line}");
         }
+    }
+
+    #[test]
+    fn a_promotion_matches_from_both_roles() {
+        let patterns = ["Candidate -> Leader", "Follower -> Leader"].map(|line| from_any_role(line.into()));
+        assert_eq!(patterns, ["(?:Candidate|Follower) -> Leader"; 2]);
+        assert_eq!(rank_election(&patterns[0]), Rank::Stated);
+        assert_eq!(from_any_role("Leader -> Follower".into()), "Leader -> Follower");
     }
 
     #[test]

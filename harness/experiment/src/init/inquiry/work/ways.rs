@@ -312,7 +312,8 @@ pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceReco
     let unstated = USUAL_TIMEOUT.max(period.filter(|_| locks.is_empty()).unwrap_or_default());
     let way = Way {
         shape: WorkShape::Turns,
-        can_fail: begins.is_some() || period.is_some() || lease.is_some(),
+        // Without a begin, the checker needs a grant for most turns.
+        can_fail: begins.is_some() || period.is_some() || (lease.is_some() && locks.len() * 4 >= turns.len() * 3),
         period,
         timeout: lease.unwrap_or(unstated),
     };
