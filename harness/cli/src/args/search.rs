@@ -34,8 +34,8 @@ pub struct SearchArgs {
     /// Maximum number of runs
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: Option<u64>,
-    /// Stop at the first violation, or hazard with --fail-on hazard. With --first=CHECKER, stop at the first anomaly of
-    /// CHECKER
+    /// Stop at the first violation, or hazard with --fail-on hazard, of a kind that the baseline lacks. With
+    /// --first=CHECKER, stop at the first anomaly of CHECKER
     #[arg(long, value_name = "CHECKER", num_args = 0..=1, require_equals = true)]
     pub first: Option<Option<String>>,
     /// Maximum number of concurrent runs [default: depends on the environment, the processors and their load]

@@ -60,7 +60,7 @@ pub struct TestArgs {
     /// Planned runs of each scenario; use 3 for a baseline
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub rounds: u32,
-    /// Stop at the first violation, or hazard with --fail-on hazard
+    /// Stop at the first violation, or hazard with --fail-on hazard, of a kind that the baseline lacks
     #[arg(long)]
     pub first: bool,
     /// Run all scenarios even if the system fails without a fault

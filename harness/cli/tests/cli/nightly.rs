@@ -172,3 +172,17 @@ fn the_examples_of_the_references_are_valid_and_all_stored_keys_are_documented()
         assert!(page.contains(&format!("`{key}`")), "plan.md lacks the key {key}");
     }
 }
+
+#[test]
+fn first_does_not_stop_at_an_anomaly_of_the_baseline() {
+    let bench = Bench::new();
+    let search = format!("search {MUTANT} --runs 20 --no-shrink --no-corpus --json");
+    bench.run(&format!("run {MUTANT}")).exits(1);
+    bench.run("baseline add store/raft/latest").exits(0);
+    let runs = |flags: &str, code| {
+        let outcome: Value = serde_json::from_str(&bench.run(&format!("{search} {flags}")).exits(code).out).unwrap();
+        outcome["runs"].as_u64().unwrap()
+    };
+    assert!(runs("--first", 1) < 20);
+    assert_eq!(runs("--first --baseline baseline.toml", 0), 20);
+}

@@ -38,7 +38,9 @@ impl Harness {
         scoring.card.ends_if_void = options.ends_if_void;
         scoring.announce(&hosts, &series.runs);
         series.announce_end(&hosts, None);
-        let outcome = series.execute(Some((&mut hosts, &mut scoring)), None)?.outcome;
+        let outcome = series
+            .execute(Some((&mut hosts, &mut scoring)), None, &options.scorecard.baseline)?
+            .outcome;
         let mut conclusion = Conclusion::new(
             &series,
             &options.scorecard,

@@ -2,7 +2,8 @@
 use super::session::SearchStrategy;
 use crate::exit_code::FailOn;
 use crate::harness::shard::Shard;
-use splitbrain_core::Nanos;
+use crate::series::baseline::Baseline;
+use splitbrain_core::{Nanos, Plan};
 use splitbrain_search::FindingKind;
 use std::path::PathBuf;
 
@@ -54,6 +55,11 @@ impl SeriesOptions {
             Some(SearchGoal::Checker(checker)) => kind.checker == *checker,
             Some(SearchGoal::Kinds(kinds)) => kinds.contains(kind),
         }
+    }
+
+    /// Returns `true` if the series ends at this kind of anomaly. One that the baseline knows may be no failure.
+    pub(crate) fn stops_at(&self, kind: &FindingKind, plan: &Plan, baseline: &Baseline) -> bool {
+        self.is_goal(kind) && !(self.first == Some(SearchGoal::Failure) && baseline.knows_in_search(plan, kind))
     }
 }
 

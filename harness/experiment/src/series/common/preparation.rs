@@ -12,6 +12,7 @@ use crate::harness::Harness;
 use crate::harness::progress::Progress;
 use crate::harness::shard::Shard;
 use crate::runs::run;
+use crate::series::baseline::Baseline;
 use crate::series::executor::RunExecutor;
 use splitbrain_core::{Nanos, Plan, seed};
 use splitbrain_runner::run_store;
@@ -87,6 +88,7 @@ impl<'a> Series<'a> {
         &mut self,
         on_hosts: Option<(&mut Hosts, &mut dyn Supplier)>,
         sought: Option<Sought>,
+        baseline: &Baseline,
     ) -> Result<Explored, Error> {
         let options = &self.options;
         let budget = Budget {
@@ -95,7 +97,7 @@ impl<'a> Series<'a> {
                 .unwrap_or(Shard::WHOLE)
                 .assigned_run_count(options.runs.unwrap_or(u64::MAX)),
             time: self.options.time,
-            stops_at: &|kind| options.is_goal(kind),
+            stops_at: &|kind| options.stops_at(kind, &self.plan, baseline),
             sought,
         };
         execute_runs(

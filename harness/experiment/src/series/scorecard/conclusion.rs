@@ -37,7 +37,7 @@ impl Conclusion {
             } else if outcome
                 .findings
                 .iter()
-                .any(|finding| options.is_goal(&finding.group.kind))
+                .any(|finding| options.stops_at(&finding.group.kind, plan, &wanted.baseline))
             {
                 card.end_early("--first has ended the test");
             }

@@ -111,7 +111,7 @@ pub fn explore<'a>(
     let half = series.options.time.map_or(TIME_ON_HOSTS, |time| Nanos(time.0 / 2));
     let shrink_time = options.shrink_time.or((!is_simulated).then_some(half));
     let (conclusion, cases) = if is_simulated {
-        let Explored { outcome, cases, .. } = series.execute(None, sought)?;
+        let Explored { outcome, cases, .. } = series.execute(None, sought, &wanted.baseline)?;
         (Conclusion::new(&series, wanted, outcome, None, Vec::new()), cases)
     } else {
         explore_hosts(&mut series, options, wanted, shrink_time, sought)?
@@ -145,7 +145,8 @@ fn explore_hosts<'a>(
         .iter()
         .for_each(|scoring| scoring.announce(&hosts, &series.runs));
     series.announce_end(&hosts, shrink_time.filter(|_| options.shrinks));
-    let Explored { outcome, cases, leads } = series.execute(Some((&mut hosts, &mut exploring)), sought)?;
+    let Explored { outcome, cases, leads } =
+        series.execute(Some((&mut hosts, &mut exploring)), sought, &wanted.baseline)?;
     let card = exploring.scoring.map(|scoring| scoring.card);
     let proposals = exploring.proposals;
     let mut conclusion = Conclusion::new(series, wanted, outcome, card, hosts.unconfirmed);
