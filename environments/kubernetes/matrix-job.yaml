@@ -1,4 +1,4 @@
-# Executes a matrix as 8 shards. docs/guides/kubernetes.md shows how to start the Job and to merge its results.
+# Executes a matrix as 8 shards. docs/guides/search.md shows how to start the Job and to merge its results.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -232,7 +232,7 @@ impl Default for Kubernetes {
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Ssh {
     /// Machines as `[USER@]HOST[:PORT]` or as aliases of `~/.ssh/config`, at least one for each host of the plan, in
-    /// the same order (`--hosts`). Default: required; with `units`, the hosts of `inventory`, or else the `machines`.
+    /// the same order (`--hosts`). Default: the hosts of `inventory`; with `units`, otherwise the `machines`.
     pub hosts: Vec<String>,
     /// Private key without a passphrase, which is tried first (`--identity`). Default: keys of the ssh configuration,
     /// the SSH agent and `~/.ssh`.

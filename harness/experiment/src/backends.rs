@@ -118,7 +118,8 @@ pub static BACKENDS: &[Backend] = &[
                 name: "base-image",
                 key: "docker.base-image",
                 values: FlagValueKind::SingleValue("IMAGE"),
-                help: "docker: base image of the Dockerfile [default: debian:bookworm-slim]",
+                help: "docker, compose: base image of the Dockerfile or of the sidecars \
+                       [default: debian:bookworm-slim]",
             },
         ],
         check_plan: |plan| match (&plan.docker.image, &plan.docker.base_image) {
@@ -242,7 +243,10 @@ pub static BACKENDS: &[Backend] = &[
                 help: "ssh: accept and store the keys of unknown hosts",
             },
         ],
-        check_plan: |plan| match plan.ssh.hosts.is_empty() && plan.placement() != Placement::AttachedMachines {
+        check_plan: |plan| match plan.ssh.hosts.is_empty()
+            && plan.ssh.inventory.is_none()
+            && plan.placement() != Placement::AttachedMachines
+        {
             true => Err("--env ssh needs hosts: add --hosts USER@HOST:PORT,... or [ssh] hosts to the plan".to_string()),
             false => Ok(()),
         },
@@ -313,7 +317,8 @@ static HOST_FLAGS: &[Flag] = &[
         name: "write-back",
         key: "hosts.write-back",
         values: FlagValueKind::SingleValue("TIME"),
-        help: "Unsynced writes older than this survive a power cut; with 'strict', none survive [default: 30s]",
+        help: "With a FUSE disk: unsynced writes older than this survive a power cut; with 'strict', none survive \
+               [default: 30s]",
     },
     Flag {
         name: "log-limit",

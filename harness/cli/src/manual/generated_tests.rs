@@ -77,7 +77,12 @@ fn command_section(name: &str, command: &Command, described: &mut BTreeMap<Vec<S
     );
     let mut own = Vec::new();
     let mut shared = BTreeMap::<_, Vec<_>>::new();
-    let is_listed = |arg: &&Arg| !arg.is_hide_set() && !arg.is_global_set() && arg.get_id() != "help";
+    let program = Args::command();
+    let is_inherited = |arg: &Arg| {
+        let is_of_program = program.get_arguments().any(|own| own.get_id() == arg.get_id());
+        arg.is_global_set() && (is_of_program || !command.has_subcommands())
+    };
+    let is_listed = |arg: &&Arg| !arg.is_hide_set() && !is_inherited(arg) && arg.get_id() != "help";
     for arg in command.get_arguments().filter(is_listed) {
         let row = argument_row(arg);
         let first = described.entry(row.clone()).or_insert_with(|| name.to_string());

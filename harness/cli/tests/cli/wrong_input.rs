@@ -167,3 +167,11 @@ fn a_dry_run_refuses_what_a_run_refuses_before_it_starts_hosts() {
         assert_eq!(dry_run, run, "{flags}");
     }
 }
+
+#[test]
+fn an_inventory_needs_no_list_of_hosts() {
+    let bench = Bench::new();
+    std::fs::write(bench.dir.path().join("inventory"), "a.invalid\n").unwrap();
+    let error = bench.run("run --env ssh --inventory inventory --dry-run").exits(2).err;
+    assert!(error.contains("but 1"), "{error}");
+}

@@ -40,7 +40,7 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         SingleValue("SYSTEM"),
         |keys, text| parse(text, &mut keys.system),
         "System to test as NAME or NAME@VERSION, see `list systems`, or the path of a definition such as \
-         ./mine.toml [default: raft]",
+         ./mine.toml [default: raft, or candidate with --candidate]",
     ),
     flag(
         "env",
@@ -48,7 +48,7 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         SingleValue("ENV"),
         |keys, text| parse(text, &mut keys.environment),
         "Environment: sim, local, docker, compose, kubernetes, ssh or vagrant, see `list environments` [default: \
-         local]",
+         local; compose for a compose file; sim in `search` for a built-in protocol without a plan file]",
     ),
     flag(
         "candidate",
@@ -88,7 +88,7 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         List("FAULTS"),
         set_kinds,
         "Kinds of faults, comma separated: partition, kill, pause, packet, clock, disk, membership, resign, \
-         terminate, connection, dns, cpu, corrupt, point; or none [default without a plan file: \
+         terminate, connection, dns, cpu, corrupt, point; or none [default of `run` without a plan file: \
          partition,kill,pause]",
     ),
     flag(
@@ -96,14 +96,14 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         "faults.every",
         SingleValue("TIME"),
         |keys, text| parse(text, &mut keys.faults.every),
-        "Mean time between fault injections [default: 4s]",
+        "Mean time between fault injections [default: 4s, or longer with a failure timeout]",
     ),
     flag(
         "lasting",
         "faults.lasting",
         SingleValue("TIME"),
         |keys, text| parse(text, &mut keys.faults.lasting),
-        "Mean duration of a fault [default: 3s]",
+        "Mean duration of a fault [default: 3s, or longer with a failure timeout]",
     ),
     flag(
         "shapes",
@@ -120,8 +120,8 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         |keys, text| parse_list(text, &mut keys.faults.targets),
         "Hosts that faults affect, comma separated: one, minority, majority, all, leader, non-leader, standby, \
          standbys, old-leader, voter, raft-leader, follower, server-of-leader, role:ROLE, host:NAME, leader:KEY; kill \
-         and pause also accept one process, as process:NAME@HOST or process:NAME@leader [default: all targets that \
-         are possible for the kind of fault]",
+         and pause also accept one process, as process:NAME@HOST or process:NAME@leader [default: depends on the \
+         kind of fault]",
     ),
     flag(
         "time-limit",
@@ -129,14 +129,15 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         SingleValue("TIME"),
         |keys, text| parse(text, &mut keys.time_limit),
         "Time during which the run sends operations and injects faults; in the environment sim, this is simulated \
-         time [default: 30s]",
+         time [default: 30s, or longer with a failure timeout]",
     ),
     flag(
         "workload",
         "workload",
         SingleValue("WORKLOAD"),
         |keys, text| parse(text, &mut keys.workload),
-        "Workload: leadership, sequence, jobs, lock or register, see `list workloads` [default: leadership]",
+        "Workload: leadership, sequence, jobs, lock or register, see `list workloads` [default: leadership, \
+         but register in `sweep` for servers that have one]",
     ),
     flag(
         "storage",
@@ -174,7 +175,7 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         "rate",
         SingleValue("RATE"),
         |keys, text| parse(text, &mut keys.rate),
-        "Number of write requests per second for each leader, or for each client of a database [default: 20]",
+        "Number of operations per second for each leader, or for each client of a database [default: 20]",
     ),
     flag(
         "check-standbys",
@@ -182,15 +183,15 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         SingleValue("BOOL"),
         |keys, text| parse(text, &mut keys.check_standbys),
         "At the end, kill one leader after the other, and name each candidate that does not take over [default: \
-         true in `test` and `search` without --faults, otherwise false]",
+         true with the promise `standbys`, and in `test` and `search` without --faults if the plan allows it]",
     ),
     flag(
         "speed",
         "speed",
         SingleValue("N|auto"),
         |keys, text| parse(text, &mut keys.speed),
-        "Skip idle time on all hosts, in local, docker and compose. N limits the mean speed, and 1 keeps the real time \
-         [default: auto in init, test, search, shrink and bisect, otherwise 1]",
+        "Skip idle time on hosts that the run creates in local, docker and compose. N limits the mean speed, and 1 \
+         keeps the real time [default: auto in init, test, search, shrink and bisect, otherwise 1]",
     ),
 ];
 

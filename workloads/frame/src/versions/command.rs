@@ -13,7 +13,7 @@ pub struct FetchArgs {
     /// Server or client candidate, or the path of a folder with your own client.toml, such as ./my-client
     #[arg(required_unless_present_any = ["list", "clients"])]
     name: Option<String>,
-    /// Version to install; any version of the package registry is accepted [default: the first version in the list]
+    /// Version to install; most programs also accept one that is not listed [default: the first version in the list]
     #[arg(value_name = "VERSION")]
     program_version: Option<String>,
     /// Show all programs with their licence and installed size
@@ -33,8 +33,8 @@ pub struct FetchArgs {
 impl FetchArgs {
     /// Text for the end of the help page.
     pub const HELP: &str = "Programs go to $SPLITBRAIN_CACHE (default: ~/.cache/splitbrain), where runs find them. \
-The folder $SPLITBRAIN_MIRROR is searched before any download. The hash of each package is checked, and no install \
-script runs. Only the build scripts of Rust crates run.
+The folder $SPLITBRAIN_MIRROR is searched first, except for Go modules and Rust crates. The hash of each package is \
+checked, and no install script runs. Only the build scripts of Rust crates run.
 
 Examples:
   splitbrain fetch --list           show all programs
