@@ -110,8 +110,8 @@ pub struct ScheduledFault {
     /// `partition`: the sender of a packet gets [an error](faults.md#partitions).
     #[serde(default, skip_serializing_if = "is_default")]
     pub reject: bool,
-    /// `terminate`: time from SIGTERM to SIGKILL; for `units`, at least `lasting`. Default: `"3s"`; for `units`,
-    /// `lasting`.
+    /// `terminate`: time from SIGTERM to SIGKILL. A single unit, or one whose signal outlives it, gets at least
+    /// `lasting`. Default: `"3s"`.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub grace: Option<Nanos>,

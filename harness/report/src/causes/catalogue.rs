@@ -21,7 +21,7 @@ pub enum CauseKind {
     /// The program or its configuration is wrong.
     #[default]
     Mistake,
-    /// No program with this kind of election can do better.
+    /// The election alone cannot prevent this.
     Limit,
     /// Nothing is broken, but a change saves time.
     Advice,
