@@ -78,10 +78,11 @@ pub struct Deploy {
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub failure_timeout: Option<Nanos>,
-    /// Table of the program on the hosts `c1`, `c2`, ...; `candidates` sets their number (default: 3). Default:
-    /// required, unless the servers are observed.
+    /// Table of your candidates; with `command`, `candidates` counts their hosts `c1`, `c2`, ... (default: 3). Default:
+    /// required, unless the servers are observed or have clients.
     pub candidate: DeployedProgram,
-    /// Table of your program on the hosts `s1`, `s2`, ...; `nodes` sets their number (default: 3); excludes `servers`.
+    /// Table of your servers; with `command`, `nodes` counts their hosts `s1`, `s2`, ... (default: 3); excludes
+    /// `servers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<DeployedProgram>,
     /// With the servers `kubernetes`: files or folders with [objects to apply](deploy.md#servers) before the
@@ -102,15 +103,15 @@ pub struct Deploy {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(extend("propertyNames" = {"$ref": "#/$defs/Guarantee"})))]
     pub promises: BTreeMap<Guarantee, HoldsText>,
-    /// What reports call the system, unless the plan has a `name`. Default: the name of the plan file, or of its folder
-    /// if the file has a general name such as `plan.toml`.
+    /// What reports call the system, unless a `name` or a compose project names it. Default: name of the plan file, or
+    /// of its folder for a general name such as `plan.toml`.
     #[serde(skip_serializing_if = "is_default")]
     pub title: Option<String>,
     /// Number of replicas that [may lead at once](shapes.md#keys), for each key. Default: `1`.
     #[serde(skip_serializing_if = "is_default")]
     pub holders: Option<NonZeroU32>,
     /// [Keys](shapes.md#keys) that must have a leader: a list, or a number N for 0 to N - 1. Default: those that had
-    /// one.
+    /// one, unless most are released.
     #[serde(skip_serializing_if = "is_default")]
     pub keys: Option<KeyList>,
     /// Table of the [log lines that show events](faults.md#triggers): a regular expression for each
@@ -402,28 +403,27 @@ pub struct DeployedProgram {
     /// the names must differ (`--file`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
-    /// Only for the server: TCP ports; the first start of a candidate waits until all servers accept connections on
-    /// them.
+    /// Only for the server: TCP ports on which all servers must listen before a candidate first starts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<u16>,
     /// Files in the working directory that are copied into the logs of the run; their names must differ.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logs: Vec<String>,
-    /// Additional environment variables; [secret values](../../SECURITY.md#secrets) are masked in stored files.
+    /// Additional environment variables; [secret values](../../SECURITY.md#secrets) are masked in stored plans.
     /// Default: `{}`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
-    /// Environment variables with one entry per server, separated by commas; the value is a template in which `{ip}`
-    /// and `{name}` stand for the address and the name of a server. Default: `{}`.
+    /// Environment variables with one entry per server, separated by commas; in the value, `{ip}` and `{name}` stand
+    /// for the server. Default: `{}`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(rename = "lists")]
     pub server_list_variables: BTreeMap<String, String>,
-    /// Command that the first host of the role repeats until it succeeds, once in a run; it runs after the servers
-    /// accept connections, and before the candidates start; a candidate needs `observe`.
+    /// Command that the first host of the role repeats until it succeeds, once in a run; with `command`, it runs after
+    /// the servers open their ports, and before the candidates start; a candidate needs `observe`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setup: Option<String>,
-    /// Command that each host repeats after its first start until it succeeds; candidates wait for the servers, and
-    /// faults wait for all hosts; a candidate needs `observe`.
+    /// Command that each host repeats after its first start until it succeeds; faults wait for all hosts, and
+    /// candidates with `command` for the servers; a candidate needs `observe`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<String>,
     /// [Table](#observe) that says where the program shows that it leads.

@@ -33,7 +33,7 @@ pub enum Invariant {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct InvariantKeys {
-    /// Query for PostgreSQL or MySQL that must return no row.
+    /// Query that must return no row; needs PostgreSQL on port 5432 or MySQL on 3306.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub query: Option<String>,
     /// Command that must succeed.

@@ -12,7 +12,7 @@ pub struct Witness {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// Kind of the lock server: `redis`, `postgres`, `mysql`, `etcd`, `zookeeper`, `consul`, `kubernetes` or `mongodb`.
-    /// Default: from the scheme of `url`, from `servers`, or from the open ports except MongoDB's.
+    /// Default: from the scheme of `url`, `servers`, or the usual ports except MongoDB's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<LockServer>,
     /// [Address and account](evidence.md#witness) of the lock server on each server host, such as

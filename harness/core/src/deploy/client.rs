@@ -38,13 +38,13 @@ pub struct Client {
     /// With `{name}` or `{ip}`: whether the faults wait until each server has accepted a client that runs beside it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub await_servers: Option<bool>,
-    /// Whether the data of the run stays in the database.
+    /// Whether the run skips the removal of its data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep: Option<bool>,
     /// [HTTP](shapes.md#clients): request that stores `{value}`; optional in the workload `register`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write: Option<String>,
-    /// HTTP: request that returns all stored numbers; optional in the workload `register`.
+    /// HTTP: request that returns all stored numbers; required with `write`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read: Option<String>,
     /// HTTP: request that sets the register to `{value}`.

@@ -65,8 +65,8 @@ pub struct Observe {
     /// Position of the epoch on the page or in the Lease; the epoch 0 counts as no epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epoch: Option<Selector>,
-    /// Time between two requests. Default: `"100ms"` for `http` and `address`; otherwise `"250ms"`; up to 500 ms beside
-    /// a stable leader.
+    /// Planned time between requests. Default: `"100ms"` for `http` and `address`; otherwise `"250ms"`; up to 500 ms
+    /// beside a stable leader.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub interval: Option<Nanos>,
@@ -80,8 +80,7 @@ pub struct Observe {
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub idle: Option<Nanos>,
-    /// Whether the history also gets all lines, status fields and requests with their values, as in the runs of
-    /// [`init`](init.md).
+    /// Whether the history also samples lines, status fields and requests with their values, as in [`init`](init.md).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub survey: bool,
     /// Regular expression for the line at the start of a [job](shapes.md#jobs); the group `key` names the job.

@@ -11,7 +11,7 @@ pub struct Tls {
     /// Whether [some built-in servers](deploy.md#tls) also accept TLS, with certificates of the run.
     #[serde(skip_serializing_if = "is_default")]
     pub servers: bool,
-    /// Files or folders with further private keys in the format PEM, relative to the plan file. No host gets the files.
+    /// Files or folders with further private keys in the format PEM, relative to the plan file.
     #[serde(skip_serializing_if = "is_default")]
     pub keys: Vec<String>,
     /// Connections that may stay unread, as `HOST` or `HOST:PORT` of their server.

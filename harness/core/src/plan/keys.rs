@@ -57,28 +57,28 @@ pub struct Written {
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     #[cfg_attr(feature = "schema", schemars(extend("default" = "30s")))]
     pub time_limit: Option<Nanos>,
-    /// Seed of all random decisions (`--seed`). Default: random.
+    /// Seed of the faults, workload and simulator (`--seed`). Default: random.
     #[serde(skip_serializing_if = "is_default")]
     pub seed: Option<u64>,
-    /// Planned operations per second of each leader or client in the workload; more than 0, and at most 10,000
-    /// (`--rate`). Default: `20`.
+    /// Base rate of each leader or client, in operations per second; more than 0, and at most 10,000 (`--rate`).
+    /// Default: `20`.
     #[serde(skip_serializing_if = "is_default")]
     #[cfg_attr(feature = "schema", schemars(extend("exclusiveMinimum" = 0, "maximum" = 10000, "default" = 20.0)))]
     pub rate: Option<f64>,
     /// Protocol variant with a planted bug, see `splitbrain list system NAME` (`--mutant`).
     #[serde(skip_serializing_if = "is_default")]
     pub mutant: Option<String>,
-    /// Program or class path with which one server after the other restarts; relative to the plan file
-    /// (`--upgrade-to`).
+    /// For some built-in systems: program or class path with which the servers restart in turn; relative to the plan
+    /// file (`--upgrade-to`).
     #[serde(skip_serializing_if = "is_default")]
     pub upgrade_to: Option<String>,
-    /// Whether [each candidate must take over](promises.md#standbys) at the end (`--check-standbys`). Default: `true`
+    /// Whether [the standbys must take over](promises.md#standbys) at the end (`--check-standbys`). Default: `true`
     /// with the promise `standbys`, and where possible in `run --scenario`, and in `test` and `search` without
     /// `--faults`.
     #[serde(skip_serializing_if = "is_default")]
     pub check_standbys: Option<bool>,
-    /// Whether a fault that removes the leader lasts [until a takeover or its bound](scenarios.md#takeovers). Default:
-    /// `true` in a scenario on real hosts; otherwise `false`.
+    /// Whether a fault that removes the leader lasts at least [until a takeover or its bound](scenarios.md#takeovers).
+    /// Default: `true` in a scenario on real hosts; otherwise `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub await_takeover: Option<bool>,
     /// Scenarios that the script comes from, for reports. Default: none.
