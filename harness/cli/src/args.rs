@@ -180,7 +180,7 @@ pub enum Command {
     Fetch(splitbrain_frame::versions::FetchArgs),
     /// Write out the protocol libraries, examples, Dockerfiles, CI pipelines and other files that this binary contains
     Export(crate::export::ExportArgs),
-    /// Check which environments and systems work on this machine, and print a remedy for each problem
+    /// Check which environments and systems work on this machine, and print remedies
     Doctor(DoctorArgs),
     /// Remove processes, network rules and containers that remain after a run was killed
     ///
@@ -252,7 +252,7 @@ pub struct RunArgs {
     pub json: bool,
     #[command(flatten)]
     pub hosts: EnvironmentArgs,
-    /// Heal all faults and end the run when this event occurs
+    /// Heal all faults and end the run when a checker reports this event
     #[arg(long, value_name = "EVENT")]
     pub stop_on: Option<StopOn>,
     #[command(flatten)]
@@ -388,7 +388,7 @@ pub struct CheckArgs {
     /// Time limit for each file, after which its verdict is unknown
     #[arg(long, value_name = "TIME", default_value = "60s", requires = "model")]
     pub timeout: Nanos,
-    /// Memory limit in MB. A larger history can be refused. If a key of --model needs more, its verdict is unknown
+    /// Memory limit in MiB. A larger history can be refused. If a key of --model needs more, its verdict is unknown
     #[arg(long, value_name = "MB", default_value_t = 1024)]
     pub memory: u32,
     /// Print the verdicts as JSON

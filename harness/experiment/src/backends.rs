@@ -204,7 +204,8 @@ pub static BACKENDS: &[Backend] = &[
                 name: "identity",
                 key: "ssh.identity",
                 values: FlagValueKind::SingleValue("FILE"),
-                help: "ssh: private key without a passphrase [default: the SSH agent's keys, then those in ~/.ssh]",
+                help: "ssh: private key without a passphrase [default: keys of the ssh configuration, the agent and \
+                       ~/.ssh]",
             },
             Flag {
                 name: "known-hosts",
@@ -234,7 +235,8 @@ pub static BACKENDS: &[Backend] = &[
                 name: "reset-command",
                 key: "ssh.reset-command",
                 values: FlagValueKind::SingleValue("CMD"),
-                help: "ssh, vagrant: `CMD N` powers off and boots machine N, for --stonith and for power cuts",
+                help: "ssh, vagrant: `CMD N` powers off and boots machine N, for --stonith and power cuts of attached \
+                       machines",
             },
             Flag {
                 name: "accept-new-host-keys",
@@ -311,14 +313,14 @@ static HOST_FLAGS: &[Flag] = &[
         name: "dead-man",
         key: "hosts.dead-man",
         values: FlagValueKind::SingleValue("TIME"),
-        help: "A host heals its faults if it receives no message from the control process for this time [default: 10s]",
+        help: "Outside sim and local, a host heals its faults after this time without contact [default: 10s]",
     },
     Flag {
         name: "write-back",
         key: "hosts.write-back",
         values: FlagValueKind::SingleValue("TIME"),
-        help: "With a FUSE disk: unsynced writes older than this survive a power cut; with 'strict', none survive \
-               [default: 30s]",
+        help: "With a FUSE disk: unsynced writes older than this survive a power cut; 'strict' disables this [default: \
+               30s]",
     },
     Flag {
         name: "log-limit",

@@ -52,13 +52,13 @@ pub struct InitArgs {
     /// Command that one host repeats until it succeeds, for example to create a table or to initiate a cluster
     #[arg(long, value_name = "CMD")]
     pub setup: Option<String>,
-    /// Command that is repeated to make each replica work, such as 'curl -fsS -X POST http://{name}:8000/'
+    /// Command that is repeated to make each candidate work, such as 'curl -fsS -X POST http://{name}:8000/'
     #[arg(long, value_name = "CMD")]
     pub load: Option<String>,
     /// Lease or session time of the program [default: from the observed lease or failover]
     #[arg(long, value_name = "TIME")]
     pub failure_timeout: Option<Nanos>,
-    /// Piece of a line or a request that only the leader may produce, as plain text
+    /// Piece of a line or a request that only the leader may produce; N and numbers are wildcards
     #[arg(long, value_name = "TEXT")]
     pub work: Option<String>,
     /// Piece of a line or a request that occurs once for each job; N marks the value that names the job

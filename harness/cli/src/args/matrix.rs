@@ -28,7 +28,7 @@ pub struct MatrixArgs {
     /// Environment of all runs [default: local]
     #[arg(long, visible_alias = "environment")]
     pub env: Option<Environment>,
-    /// Time during which each run sends operations and injects faults [default: as in `run`]
+    /// Duration of the faults phase [default: as in `run`]
     #[arg(long, value_name = "TIME")]
     pub time_limit: Option<String>,
     /// Option of the systems, see `list system NAME`; systems without this option ignore the flag; may be repeated
@@ -75,7 +75,7 @@ pub struct MatrixArgs {
     /// Print the result as one JSON object
     #[arg(long)]
     pub json: bool,
-    /// Other flags of `run`, which are used for each run of the matrix
+    /// Other flags for each run; some, such as --scenario and --repeat, are refused
     #[arg(last = true, value_name = "FLAGS OF run")]
     pub rest: Vec<String>,
 }

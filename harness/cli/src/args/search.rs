@@ -12,8 +12,8 @@ pub(super) fn jobs() -> clap::builder::RangedI64ValueParser<u32> {
 #[command(next_help_heading = "Repetition")]
 #[command(group = ArgGroup::new("repeated").conflicts_with_all(["summary", "baseline"]))]
 pub struct RepeatArgs {
-    /// Execute N runs, and store one example run for each kind of anomaly. Each run gets a new seed. On real hosts,
-    /// however, an explicitly given seed is reused for all runs
+    /// Execute N runs, and store one example run for each kind of anomaly. Each run gets a new seed, unless a seed is
+    /// given on real hosts
     #[arg(long, value_name = "N", group = "repeated", value_parser = clap::value_parser!(u64).range(1..))]
     pub repeat: Option<u64>,
     /// Execute up to N runs, and stop at the first violation, or hazard with --fail-on hazard
@@ -31,7 +31,7 @@ pub struct SearchArgs {
     /// simulator, otherwise 10m]
     #[arg(long, value_name = "TIME")]
     pub time: Option<Nanos>,
-    /// Maximum number of runs
+    /// Maximum number of runs, apart from confirming and shrinking
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: Option<u64>,
     /// Stop at the first violation, or hazard with --fail-on hazard, of a kind that the baseline lacks. With
@@ -57,7 +57,7 @@ pub struct SearchArgs {
     #[arg(long)]
     pub only_scorecard: bool,
     /// Scenarios of the scorecard, comma separated, or all; they ignore the plan's faults, see `list scenarios`
-    /// [default: those whose faults the plan permits; none with a script, --upgrade-to or --strategy random]
+    /// [default: those whose faults the plan permits; none with sim, a script, --upgrade-to or --strategy random]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub scenario: Option<Vec<String>>,
     /// Repeat only the scenarios that failed or had a hazard in the latest scorecard, by default with its seed, and
@@ -108,8 +108,8 @@ pub struct ShrinkArgs {
     /// Maximum number of shrinking runs [default: 6000 in the simulator, otherwise 60]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(20..))]
     pub runs: Option<u32>,
-    /// On real hosts, accept a shrunk schedule only if at least this percentage of trial runs reproduce the anomaly.
-    /// There are only a few trial runs, so the true rate may be lower
+    /// On real hosts, accept a shrunk schedule if the lower confidence bound of its reproduction rate reaches this
+    /// percentage
     #[arg(long, value_name = "PERCENT", default_value_t = DEFAULT_MIN_REPRODUCTION_PERCENT)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=65))]
     pub min_rate: u8,

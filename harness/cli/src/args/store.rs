@@ -23,7 +23,7 @@ pub struct SingleRunArgs {
     /// Open the report in the browser
     #[arg(long, conflicts_with = "repeated")]
     pub open: bool,
-    /// Also print each fault and each change of the leader, the table of checkers, and accounts of hazards
+    /// Also print faults, leaders, the table of checkers and accounts of hazards; for repeated runs, the margins
     #[arg(short, long, conflicts_with = "quiet")]
     pub verbose: bool,
     /// Print no progress
@@ -92,7 +92,7 @@ pub struct PruneArgs {
     /// Keep the runs that started within this time, for example 30d
     #[arg(long, value_name = "TIME", group = "selection")]
     pub older_than: Option<Nanos>,
-    /// Delete only the hosts' disks, whether or not the run passed; keep histories, logs and reports
+    /// Delete the hosts' disks, whether or not the run passed; keep histories, logs and reports
     #[arg(long, group = "selection")]
     pub hosts_only: bool,
     /// Also delete runs with anomalies, unknown verdicts or failures

@@ -39,8 +39,8 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         "system",
         SingleValue("SYSTEM"),
         |keys, text| parse(text, &mut keys.system),
-        "System to test as NAME or NAME@VERSION, see `list systems`, or the path of a definition such as \
-         ./mine.toml [default: raft, or candidate with --candidate]",
+        "System to test as NAME or NAME@VERSION, see `list systems`, or the path of a definition such as ./mine.toml \
+         [default: raft, or candidate for your program]",
     ),
     flag(
         "env",
@@ -48,15 +48,15 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         SingleValue("ENV"),
         |keys, text| parse(text, &mut keys.environment),
         "Environment: sim, local, docker, compose, kubernetes, ssh or vagrant, see `list environments` [default: \
-         local; compose for a compose file; sim in `search` for a built-in protocol without a plan file]",
+         local; compose for a compose project or --attach; sim for a built-in protocol without a plan file, in \
+         `search` without a scorecard and in `run` where namespaces are forbidden]",
     ),
     flag(
         "candidate",
         "deploy.candidate.command",
         SingleValue("CMD"),
         set_command,
-        "Shell command that starts your program on each candidate's host; the program must implement the candidate \
-         protocol",
+        "Shell command that starts each candidate; without a table observe, it must implement the candidate protocol",
     ),
     flag(
         "servers",
@@ -64,8 +64,8 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         SingleValue("NAME[@VERSION][:COUNT]"),
         |keys, text| parse(text, &mut keys.deploy.server_system),
         "Servers to start for your program or client library: etcd, zookeeper, redis, nats, consul, kubernetes, \
-         hazelcast, postgres, redis-sentinel, mariadb or mongodb. For example, etcd@3.6.16:5 starts five servers of \
-         etcd 3.6.16. Your program can have several kinds, as in redis,postgres. Install a version with --fetch",
+         hazelcast, postgres, redis-sentinel, mariadb or mongodb. Example: etcd@3.6.16:5. Your program can have \
+         several kinds, as in redis,postgres. Install a version with --fetch",
     ),
     flag(
         "nodes",
@@ -96,48 +96,48 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         "faults.every",
         SingleValue("TIME"),
         |keys, text| parse(text, &mut keys.faults.every),
-        "Mean time between fault injections [default: 4s, or longer with a failure timeout]",
+        "Mean time between random faults [default: 4s, or longer with a failure timeout]",
     ),
     flag(
         "lasting",
         "faults.lasting",
         SingleValue("TIME"),
         |keys, text| parse(text, &mut keys.faults.lasting),
-        "Mean duration of a fault [default: 3s, or longer with a failure timeout]",
+        "Mean duration of random faults [default: 3s, or longer with a failure timeout]",
     ),
     flag(
         "shapes",
         "faults.shapes",
         List("SHAPES"),
         |keys, text| parse_list(text, &mut keys.faults.shapes),
-        "Shapes of network partitions, comma separated, for example isolate-one, see `list faults` [default: all \
-         shapes that are possible with the system's hosts]",
+        "Shapes of network partitions, comma separated, for example isolate-one, see `list faults` [default: all that \
+         the hosts and targets allow]",
     ),
     flag(
         "targets",
         "faults.targets",
         List("TARGETS"),
         |keys, text| parse_list(text, &mut keys.faults.targets),
-        "Hosts that faults affect, comma separated: one, minority, majority, all, leader, non-leader, standby, \
+        "Hosts that random faults affect, comma separated: one, minority, majority, all, leader, non-leader, standby, \
          standbys, old-leader, voter, raft-leader, follower, server-of-leader, role:ROLE, host:NAME, leader:KEY; kill \
-         and pause also accept one process, as process:NAME@HOST or process:NAME@leader [default: depends on the \
-         kind of fault]",
+         and pause also accept one process, as process:NAME@HOST or process:NAME@leader [default: depends on the kind \
+         of fault]",
     ),
     flag(
         "time-limit",
         "time-limit",
         SingleValue("TIME"),
         |keys, text| parse(text, &mut keys.time_limit),
-        "Time during which the run sends operations and injects faults; in the environment sim, this is simulated \
-         time [default: 30s, or longer with a failure timeout]",
+        "Duration of the faults phase (simulated time in sim); scenarios set their own [default of `run`: 30s, or \
+         longer with a failure timeout]",
     ),
     flag(
         "workload",
         "workload",
         SingleValue("WORKLOAD"),
         |keys, text| parse(text, &mut keys.workload),
-        "Workload: leadership, sequence, jobs, lock or register, see `list workloads` [default: leadership, \
-         but register in `sweep` for servers that have one]",
+        "Workload: leadership, sequence, jobs, lock or register, see `list workloads` [default: leadership; `search` \
+         can vary it, and `sweep` prefers register]",
     ),
     flag(
         "storage",
@@ -152,8 +152,8 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         "stonith",
         SingleValue("DEVICE"),
         |keys, text| parse(text, &mut keys.stonith),
-        "Stop the old leader before a new leader may write. DEVICE selects how the kill mechanism behaves: reliable \
-         (default), failing, late or lying (see `study fencing`)",
+        "Stop the old leader before a new leader may write. DEVICE is reliable (default), failing, late or lying (see \
+         `study fencing`)",
     ),
     flag(
         "mutant",
@@ -168,22 +168,23 @@ pub static RUN_FLAGS: &[RunFlag] = &[
         "upgrade-to",
         SingleValue("FILE"),
         |keys, text| parse(text, &mut keys.upgrade_to),
-        "Upgrade the servers to this program or class path in a rolling restart, while the other faults continue",
+        "Upgrade observed servers, such as etcd, to this program or class path in a rolling restart",
     ),
     flag(
         "rate",
         "rate",
         SingleValue("RATE"),
         |keys, text| parse(text, &mut keys.rate),
-        "Number of operations per second for each leader, or for each client of a database [default: 20]",
+        "Planned operations per second of each leader, database client or register host [default: 20]",
     ),
     flag(
         "check-standbys",
         "check-standbys",
         SingleValue("BOOL"),
         |keys, text| parse(text, &mut keys.check_standbys),
-        "At the end, kill one leader after the other, and name each candidate that does not take over [default: \
-         true with the promise `standbys`, and in `test` and `search` without --faults if the plan allows it]",
+        "At the end, kill one leader after the other, and name each candidate that does not take over [default: true \
+         with the promise `standbys`, and where possible in `run --scenario`, and in `test` and `search` without \
+         --faults]",
     ),
     flag(
         "speed",
