@@ -95,7 +95,7 @@ pub struct DeclaredPromise {
     /// `"always"`, `"never"`, or `"unless"` with kinds of faults.
     pub holds: HoldsText,
     /// Time expression, only for `recovery`, `step-down` and `progress`; a `recovery` above 30 s also extends the time
-    /// for the start. Default: the default bound.
+    /// for the start. Default: the default bound; required if none exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within: Option<String>,
     /// Whether `within` is your estimate; exceeding an estimate of `progress` is only a hazard.

@@ -74,15 +74,15 @@ pub struct HostSettings {
     pub log_limit: u32,
     /// `local`, `docker` and `kubernetes`: `off` disables the isolation of the tested processes (`--isolation`).
     pub isolation: Isolation,
-    /// `docker`: isolated processes run as the user `nobody` instead of root. Default: `false`; `true` for observed
-    /// programs and `postgres`.
+    /// `docker`: isolated processes run as the user `nobody` instead of root. Default: `false`; always `true` for
+    /// observed programs and `postgres` servers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unprivileged: bool,
-    /// `local` and `docker`: additional files and folders for the tested processes, as `PATH[:PATH_INSIDE][:rw]` with
-    /// absolute paths (`--mount`).
+    /// `docker` and isolated `local`: additional files and folders for the tested processes, as
+    /// `PATH[:PATH_INSIDE][:rw]` with absolute paths (`--mount`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<String>,
-    /// System calls of the tested processes that are [written to their logs](faults.md#exact-points), for example
+    /// System calls of the tested processes that are [sampled in their logs](faults.md#exact-points), for example
     /// `["sync", "rename"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub record_calls: Vec<crate::point::Call>,
@@ -180,7 +180,7 @@ pub struct Docker {
     /// `"debian:bookworm-slim"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base_image: Option<String>,
-    /// Additional entries of `hosts.mounts` that apply only to containers.
+    /// Additional entries of `hosts.mounts` only for `docker`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<String>,
 }
@@ -190,7 +190,8 @@ pub struct Docker {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Kubernetes {
-    /// [Image of the pods](../guides/kubernetes.md) (`--pod-image`). Default: required for `kubernetes`.
+    /// [Image of the pods](../guides/kubernetes.md), or of attached agents (`--pod-image`). Default: required for
+    /// `kubernetes`.
     pub image: String,
     /// Context in the kubeconfig file (`--context`). Default: the current context.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -203,12 +204,12 @@ pub struct Kubernetes {
     /// attaches (`--selector`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// Labels that the nodes must have, each as `KEY=VALUE` (`--node-selector`).
+    /// Required labels of the nodes of new pods, as `KEY=VALUE` (`--node-selector`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub node_selector: Vec<String>,
-    /// Processor time that each pod requests (`--pod-cpu`).
+    /// Processor time that each new pod requests (`--pod-cpu`).
     pub cpu: String,
-    /// Requested and maximum memory of each pod (`--pod-memory`).
+    /// Requested and maximum memory of each new pod (`--pod-memory`).
     pub memory: String,
 }
 

@@ -178,10 +178,10 @@ named_enum! {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Cpu"))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct CpuLimit {
-    /// Share of each period in which the processes run, from 1 to 90.
+    /// Share of each period in which the processes run, from 1 to 90; a quota in `compose` and with `units`.
     #[cfg_attr(feature = "schema", schemars(extend("minimum" = 1, "maximum" = 90)))]
     pub percent: u32,
-    /// Length of one period, from 20 ms to 1 s.
+    /// Length of one period, from 20 ms to 1 s; ignored for containers with `cpus`.
     #[serde(with = "time::text")]
     #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub period: Nanos,
@@ -238,11 +238,11 @@ named_enum! {
 pub struct Corruption {
     /// `truncate`, `flip-bit`, `old-copy` or `wipe`; see [corruption](faults.md).
     pub mode: FileDamage,
-    /// Path below the working directory, in which `*` matches any text; the last changed file that is visible, has data
-    /// and is below 256 MB is damaged. Default: `"*"`.
+    /// Not for `wipe`: path below the working directory, where `*` matches any text; the last changed visible file with
+    /// data and below 256 MB is damaged. Default: `"*"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
-    /// `truncate`: number of bytes that the file loses. Default: random, up to 4096.
+    /// `truncate`: bytes that the file loses, besides trailing zeros. Default: random, up to 4096.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(extend("minimum" = 1)))]
     pub bytes: Option<u64>,

@@ -89,8 +89,8 @@ pub struct ScheduledFault {
     /// If no host leads, the target `leader` does not wait, and becomes `one` where possible.
     #[serde(default, skip_serializing_if = "is_default")]
     pub or_any_host: bool,
-    /// Seed of the fault's random choices, which also depend on the seed of the run. Default: position of the fault in
-    /// the run.
+    /// With the seed of the run, it selects the fault's random hosts and links. Default: position of the fault in the
+    /// run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<u32>,
     /// `packet`: [disturbances of the links](#scriptpackets). Default: random.
@@ -103,7 +103,7 @@ pub struct ScheduledFault {
     /// cut.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<Disk>,
-    /// `disk`: the fault is a power cut; `lost` deletes [recent](#hosts) unsynced writes, and `torn` keeps a part of
+    /// `disk`: the fault is a power cut; `lost` deletes [recent](#hosts) unsynced writes, and `torn` can keep part of
     /// the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsynced: Option<UnsyncedWrites>,
@@ -115,8 +115,8 @@ pub struct ScheduledFault {
     #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub grace: Option<Nanos>,
-    /// `terminate` of `all` or a role: the targets end [one after the other](faults.md), with this time from a restart
-    /// to the next SIGTERM.
+    /// `terminate` of `all` or a role: the targets end [one after the other](faults.md), with this planned time from a
+    /// restart to the next SIGTERM.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub rolling: Option<Nanos>,
@@ -130,7 +130,7 @@ pub struct ScheduledFault {
     /// `request-is-late` and `answer-is-late`: the hold goes on for `lasting`, also after a rival has passed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub long: bool,
-    /// `answer-is-late`: `kill`, `pause` or `terminate`, which hits the sender [inside its
+    /// `answer-is-late` without `long`: `kill`, `pause` or `terminate`, which hits the sender [inside its
     /// lock](scenarios.md#steps) and lasts for `lasting`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub then: Option<FaultKind>,

@@ -144,8 +144,8 @@ pub struct Written {
     expecting = "the table [faults]"
 )]
 pub struct WrittenFaults {
-    /// Any [kinds of fault](faults.md) except those that need a script; a run without a plan file uses
-    /// `partition`, `kill` and `pause` (`--faults`).
+    /// Any [kinds of fault](faults.md) except those that need a script; `run` without a plan file uses `partition`,
+    /// `kill` and `pause` (`--faults`).
     #[serde(skip_serializing_if = "is_default", deserialize_with = "random_kinds")]
     #[cfg_attr(feature = "schema", schemars(extend("default" = [])))]
     pub kinds: Option<Vec<FaultKind>>,
