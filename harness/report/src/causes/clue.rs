@@ -87,7 +87,7 @@ pub(crate) enum Fact {
     DeposedByReturn,
     /// An old leader that returned from a partition deposed its successor.
     DeposedByOldLeader,
-    /// A member that had restarted deposed the leader, and did not succeed it.
+    /// A member that had restarted deposed the leader.
     DeposedByRestart,
     /// An epoch had a second reign after a restart.
     EpochRepeated,

@@ -108,10 +108,7 @@ fn of_disruption(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let away = course.candidates().find(|host| lacks_majority(course, fault, *host));
     let is_cut = fault.action.cut_links().is_some() && course.plan.deploy.quorum == Some(true);
     let clue = |fact| Clue::new(fact, leader.host).about(&fault.description);
-    // A member with a priority takes the lead on purpose.
-    let next = course.reigns.iter().find(|reign| reign.from > anomaly.from);
-    let is_restarted =
-        |host: Name| stops(&fault.action, host) && host != leader.host && next.is_some_and(|next| next.host != host);
+    let is_restarted = |host: Name| host != leader.host && stops(&fault.action, host);
     match away {
         _ if course.plan.deploy.quorum == Some(true) && course.candidates().any(is_restarted) => {
             Some(clue(Fact::DeposedByRestart))

@@ -6,9 +6,13 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Job};
 use splitbrain_core::{Action, Name, Nanos};
 
-/// Returns the first key, if the jobs are numbered from the start of the run.
+/// Returns the first key, if the jobs are numbered from the start of the run. Each worker can be the first to finish.
 fn first_number<'a>(course: &'a Course) -> Option<&'a str> {
-    let first = course.jobs.first().filter(|job| job.key == "0" || job.key == "1")?;
+    let first = course
+        .jobs
+        .iter()
+        .take(course.candidates().count())
+        .find(|job| job.key == "0" || job.key == "1")?;
     let are_numbers = course.jobs.iter().all(|job| job.key.parse::<u64>().is_ok());
     are_numbers.then_some(first.key.as_str())
 }
