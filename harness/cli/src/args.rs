@@ -220,7 +220,7 @@ pub struct RunArgs {
     /// the defaults of --every, --lasting and --time-limit
     #[arg(long, value_name = "TIME", help_heading = "Your own program")]
     pub failure_timeout: Option<Nanos>,
-    /// Seed of all random decisions [default: random]
+    /// Seed of the random decisions of Splitbrain [default: random]
     #[arg(long)]
     pub seed: Option<u64>,
     /// Same as --storage unfenced
