@@ -27,7 +27,7 @@ use std::process::ExitCode;
 
 /// Runs `splitbrain search`. `words` is its command line, from which the commands for single rows follow.
 pub fn search(flags: &RunArgs, args: &SearchArgs, words: &[OsString]) -> Result<ExitCode, Failure> {
-    let (request, mut card) = Request::read(flags, &row_flags(args), words)?;
+    let (request, card) = Request::read(flags, &row_flags(args), words)?;
     let mut options = search_options(flags, args);
     let style = text::Style::of(flags, args.verbose);
     let (result, is_printed) = if args.only_scorecard || args.failed {
@@ -39,9 +39,6 @@ pub fn search(flags: &RunArgs, args: &SearchArgs, words: &[OsString]) -> Result<
         };
         (test_command::execute(&request, options, Detail::Runs)?, false)
     } else {
-        if request.forbids_faults() && card.selected.is_none() {
-            card.rounds = 0;
-        }
         let detail = if flags.json { Detail::Nothing } else { Detail::Runs };
         with_progress(&flags.store, detail, |harness| {
             let written = request.plan(harness, card.selected.is_some())?;

@@ -55,11 +55,6 @@ impl<'a> Request<'a> {
         Ok((Request { flags, ci, earlier }, card))
     }
 
-    /// Returns `true` for `--faults none`. In a plan, an empty list of kinds permits all scenarios.
-    pub fn forbids_faults(&self) -> bool {
-        self.flags.faults().kinds.as_ref().is_some_and(Vec::is_empty)
-    }
-
     /// Returns the plan of the flags. With `--failed`, its default seed is that of the earlier scorecard.
     pub fn plan(&self, harness: &Harness, needs_hosts: bool) -> Result<WrittenPlan, Failure> {
         let mut written = plan_flags::plan_for_search(self.flags, harness, needs_hosts)?;

@@ -61,11 +61,6 @@ pub fn execute(request: &Request, mut options: TestOptions, detail: Detail) -> R
     let flags = request.flags;
     if flags.faults().kinds.is_none() && flags.faults().targets.is_none() {
         options.scorecard.selected.get_or_insert_with(|| vec!["all".into()]);
-    } else if request.forbids_faults() {
-        options
-            .scorecard
-            .selected
-            .get_or_insert_with(|| vec!["no-fault".into()]);
     }
     let detail = if flags.json { Detail::Nothing } else { detail };
     with_progress(&flags.store, detail, |harness| {

@@ -31,14 +31,6 @@ fn rows(bench: &Bench) -> Vec<Value> {
 }
 
 #[test]
-fn faults_none_permits_no_scenario_with_a_fault() {
-    let bench = bench("no-timeout");
-    bench.run("test plan.toml --faults none --seed 1").exits(0);
-    let names: Vec<_> = rows(&bench).iter().map(|row| row["scenario"].clone()).collect();
-    assert_eq!(names, ["no-fault"]);
-}
-
-#[test]
 fn each_row_has_its_own_finding_and_the_baseline_knows_it_by_scenario() {
     let bench = bench("no-timeout");
     let search = "search plan.toml --only-scorecard --seed 1 --scenario";
