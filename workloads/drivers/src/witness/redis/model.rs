@@ -58,6 +58,8 @@ pub(super) struct Key {
     is_counter: bool,
     /// Whether the value is the number of holders: a holder has changed it from 1 to 0. The key is then free at 0.
     counts_holders: bool,
+    /// Whether such a key exists with the value 0, so that `NX` fails although nobody holds it.
+    is_zero: bool,
     /// See [`LockEvent::rewritten`].
     is_rewritten: bool,
     /// The strongest demand of each host since the last lock ended. The holder is among them.
@@ -226,7 +228,8 @@ impl Key {
         let holder = origin.sender;
         let is_own_unit = |old: &Lock| old.content.value == b"1" && holder.is_some() && old.holder == holder;
         self.counts_holders |= content.value == b"0" && self.lock.as_ref().is_some_and(is_own_unit);
-        if self.is_free_with(&content) {
+        self.is_zero = self.is_free_with(&content);
+        if self.is_zero {
             return self.set_expiry(Some(i64::MIN), origin);
         } else if let Some(old) = self.lock.clone() {
             let is_same_token = old.content.value == content.value && content.value.len() >= TOKEN_BYTES;
@@ -309,6 +312,7 @@ impl Model {
     pub fn forget_locks(&mut self) {
         for key in self.keys.values_mut() {
             key.lock = None;
+            key.is_zero = false;
             key.confirmed = None;
             key.read_at = None;
             key.changes.clear();
@@ -453,7 +457,7 @@ impl Model {
         let value = value[..value.len().min(VALUE_BYTES)].to_vec();
         // An older key with the same value and no expiry would look like a success.
         key.is_doubtful |= key.read_at.is_none() && expiry.is_none() && !saw_all_commands;
-        if !has(if key.is_held() { b"nx" } else { b"xx" }) {
+        if !has(if key.is_held() || key.is_zero { b"nx" } else { b"xx" }) {
             let kept = key.lock.as_ref().filter(|_| has(b"keepttl"));
             let expiry = expiry.or(kept.and_then(|lock| lock.content.expiry));
             key.write(value.clone(), expiry, origin);
@@ -499,7 +503,8 @@ impl Model {
         let Some(key) = self.keys.get_mut(name) else {
             return Vec::new();
         };
-        let found = found.filter(|found| !key.is_counter && !key.is_free_with(found));
+        key.is_zero = found.as_ref().is_some_and(|found| key.is_free_with(found));
+        let found = found.filter(|_| !key.is_counter && !key.is_zero);
         let is_token = found.as_ref().is_some_and(|found| found.value.len() >= TOKEN_BYTES);
         let is_right = match (key.lock.as_ref().map(|lock| &lock.content), &found) {
             (Some(expected), Some(found)) => expected.matches(found),

@@ -128,9 +128,14 @@ fn a_counter_is_no_lock() {
 
 #[test]
 fn a_key_that_counts_its_holders_is_free_at_zero() {
-    let script = "0 c1 SET k 0 NX PX 900; 1 c1 SET k 1 PX 900; 50 = 1 901; 100 c1 SET k 0 PX 900; 150 = 0 1000; \
-                  200 c2 SET k 0 NX PX 900; 201 c2 SET k 1 PX 900; 250 = 1 1101";
-    assert_eq!(events(script)[2..], ["Released c1 by c1", "Granted c2 by c2 900"]);
+    let script = "0 c1 SET k 1 NX PX 900; 50 = 1 900; 100 c1 SET k 0 PX 900; 150 = 0 1000; \
+                  200 c3 SET k 1 NX PX 900; 201 c2 SET k 1 PX 900; 250 = 1 1101";
+    assert_eq!(events(script)[1..], ["Released c1 by c1", "Granted c2 by c2 900"]);
+    let late = format!("{script}; 2000 c3 SET k 1 NX PX 900; 2001 c2 SET k 0 PX 900; 2050 = 0 2901");
+    assert_eq!(
+        events(&late)[3..],
+        ["Expired c2 by ?", "Granted c3 by c3 900", "Released c3 by c2"]
+    );
 }
 
 #[test]
