@@ -133,6 +133,8 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
         Disturbance::NoAnswer if (is_vacancy && !has_lasting_lock) || (follows && is_own) => Fact::HarmedByLostAnswer,
         _ if !follows || is_refused || rival.is_none() || (is_own && catch.is_held_work(course.lease)) => return None,
         Disturbance::LateAnswer if is_own && request.reads => Fact::ActedOnOldRead,
+        // A rival that passes well within the lease shows another mistake.
+        Disturbance::LateAnswer if released - caught.time < course.share(50) => return None,
         Disturbance::LateAnswer if is_own && claims => Fact::ActedOnLateAnswer,
         Disturbance::LateRequest if is_beside_lock => return None,
         Disturbance::LateRequest if earlier?.reads && !request.reads => Fact::ActedOnOldCheck,
