@@ -63,6 +63,7 @@ static LOCK: LazyLock<Regex> =
 static LOST: LazyLock<Regex> = LazyLock::new(|| words(r"\blost\b|no longer|stopped"));
 static JOB: LazyLock<Regex> = LazyLock::new(|| words(r"\b(job|task|cron)"));
 static END: LazyLock<Regex> = LazyLock::new(|| words(r"\b(finished|completed|done|succeeded|ended)\b"));
+static BEGINNING: LazyLock<Regex> = LazyLock::new(|| words(r"\b(start(ed|ing)?|beg[iau]n(s|ning)?)\b"));
 static QUEUED: LazyLock<Regex> = LazyLock::new(|| words(r"\b(deferr|enqueu|queued)"));
 static SKIPPED: LazyLock<Regex> = LazyLock::new(|| words(r"skip|already|another|other|\bdue\b|check|poll"));
 static NO_LEADER: LazyLock<Regex> = LazyLock::new(|| words(r"no (?:\w+ )?leader"));
@@ -238,6 +239,11 @@ pub fn is_only_error(text: &str) -> bool {
 /// Returns `true` if a text says that a job has ended.
 pub fn names_end(text: &str) -> bool {
     END.is_match(&separated(text))
+}
+
+/// Returns `true` if two texts differ only in a word for the start and one for the end.
+pub fn are_start_and_end(start: &str, end: &str) -> bool {
+    BEGINNING.is_match(start) && END.is_match(end) && BEGINNING.replace(start, "") == END.replace(end, "")
 }
 
 /// Returns `true` if a text says that a job enters a queue.

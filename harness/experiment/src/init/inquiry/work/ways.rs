@@ -8,6 +8,7 @@ use crate::init::inquiry::correlation::contains_word;
 use crate::init::inquiry::grants::MAX_LEASE;
 use crate::init::inquiry::recording::View;
 use crate::init::inquiry::signal::Way;
+use crate::init::inquiry::wording::words;
 use regex::escape;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::steps::StepEvent;
@@ -298,7 +299,11 @@ pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceReco
     let is_promised = (!repeats || counter.is_some()) && !is_contested(&turns, own, service_recording);
     let period = period(&turns, own).filter(|_| is_promised);
     let read = preceding_read(own, service_recording).filter(|_| !own.track.is_line);
-    let begins = read.or(first_line.filter(|_| own.period > RARE));
+    let mut patterns = all.iter().map(|activity| activity.track.regex.as_str());
+    let start = patterns.find(|start| own.track.is_line && words::are_start_and_end(start, own.track.regex.as_str()));
+    let begins = read
+        .or(start.map(String::from))
+        .or(first_line.filter(|_| own.period > RARE));
     let locks: Vec<_> = service_recording
         .view
         .grants()
@@ -310,10 +315,11 @@ pub fn of_turns(own: &Activity, all: &[Activity], service_recording: ServiceReco
         .filter(|ttl| *ttl <= MAX_LEASE)
         .max();
     let unstated = USUAL_TIMEOUT.max(period.filter(|_| locks.is_empty()).unwrap_or_default());
+    // Without a begin, the checker needs a grant for most turns. A line does not show which lock belongs to it.
+    let is_guarded = lease.is_some() && locks.len() * 4 >= turns.len() * 3 && !own.track.is_line;
     let way = Way {
         shape: WorkShape::Turns,
-        // Without a begin, the checker needs a grant for most turns.
-        can_fail: begins.is_some() || period.is_some() || (lease.is_some() && locks.len() * 4 >= turns.len() * 3),
+        can_fail: begins.is_some() || period.is_some() || is_guarded,
         period,
         timeout: lease.unwrap_or(unstated),
     };

@@ -433,3 +433,22 @@ fn a_plan_that_would_be_unknown_without_a_fault_is_no_success() {
         );
     }
 }
+
+#[test]
+fn a_long_turn_begins_at_the_counterpart_of_its_last_line() {
+    let draft = parse("[deploy]\nservers = 'redis'\nshape = 'turns'\ncandidate.command = 'app'").unwrap();
+    let seen = inquire_into(&draft, work("sync finished"), |turn| {
+        let line = match turn.second % 10 {
+            1 => "catalog sync started",
+            5 => "catalog sync finished",
+            _ => return Vec::new(),
+        };
+        when(turn.owns(turn.second / 10), line.into())
+    });
+    assert_eq!(
+        seen.observe.begins.as_deref(),
+        Some("catalog sync started"),
+        "{}",
+        seen.text
+    );
+}
