@@ -1,6 +1,7 @@
 //! What a seed decides: the program with its mistake, what the plan observes, and the scenario.
 use crate::dice::Dice;
 use splitbrain_core::Nanos;
+use std::collections::BTreeSet;
 
 pub const MAX_KEYS: usize = 3;
 
@@ -301,6 +302,18 @@ impl Case {
         let evidence = self.draw_evidence(&mut Dice(!self.seed));
         (evidence != self.evidence && !self.is_leaderless() && !OF_JOB_LINES.contains(&self.scenario))
             .then_some(Case { evidence, ..self })
+    }
+
+    /// Returns the same program in a few other scenarios.
+    pub fn in_other_scenarios(self) -> Vec<Case> {
+        let dice = &mut Dice(!self.seed);
+        let all = if self.shape == Shape::Once { OF_STARTS } else { OF_ALL };
+        let mut scenarios: BTreeSet<_> = (0..3).map(|_| dice.pick(all)).collect();
+        scenarios.remove(self.scenario);
+        scenarios
+            .into_iter()
+            .map(|scenario| Case { scenario, ..self })
+            .collect()
     }
 
     fn draw_evidence(&self, dice: &mut Dice) -> Evidence {

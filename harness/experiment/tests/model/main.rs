@@ -7,6 +7,7 @@ mod agenda;
 mod case;
 mod dice;
 mod figures;
+mod laws;
 mod leaderless;
 mod observer;
 mod oracle;
@@ -18,6 +19,7 @@ mod truth;
 mod world;
 
 use case::{Case, Evidence};
+use laws::Law;
 use oracle::{Harm, Oracle};
 use properties::{Breach, Property};
 use run::{Judgement, Laboratory, Run};
@@ -34,8 +36,22 @@ const TWINS: u64 = 8;
 /// A known fault fails the test too, if more than one run in this many has it.
 const RARITY: usize = 200;
 
-/// Faults of the checkers that are not fixed yet: the property, and the subject of its breaches.
-const KNOWN_FAULTS: &[(Property, &str)] = &[(Property::LastingHarmIsNotGreen, "SilentGrant")];
+/// Faults of the checkers that are not fixed yet: the property, and the subject of its breaches. For a law, it
+/// is the start of the subject.
+const KNOWN_FAULTS: &[(Property, &str)] = &[
+    (Property::LastingHarmIsNotGreen, "SilentGrant"),
+    (Property::Law(Law::FewerSourcesAreNeverGraver), "only w"),
+    (Property::Law(Law::FewerSourcesAreNeverGraver), "without"),
+    (Property::Law(Law::OtherSourcesAgree), ""),
+    (
+        Property::Law(Law::HarmlessFaultChangesNothing),
+        "a clock error of 20 ms",
+    ),
+    (Property::Law(Law::HarmlessFaultChangesNothing), "a cut"),
+    (Property::Law(Law::HarmlessFaultChangesNothing), "a delay"),
+    (Property::Law(Law::TimesAndNamesChangeNothing), "half the speed"),
+    (Property::Law(Law::EachOccasionAgrees), "in a scorecard"),
+];
 /// A long series may have any other breach but a false violation once in this many runs. The usual one is shorter.
 const LONG_RARITY: usize = 3000;
 
@@ -76,7 +92,6 @@ impl Tally {
             explain(oracle, &run, &said);
         }
         self.add(case, properties::of_run(oracle, &said));
-        self.add(case, properties::of_unrelated_fault(case, &run, &said));
         self.count("runs", case.seed);
         for harm in oracle.harms() {
             self.count(format!("runs with the harm {harm:?}"), case.seed);
@@ -168,35 +183,38 @@ fn explain(oracle: Oracle, run: &Run, said: &Judgement) {
         .for_each(|cause| println!("cause {}: {}", cause.name, cause.evidence));
     let evidence = format!("{:?}", case.evidence).replace(|c: char| !c.is_alphabetic(), "");
     let file = format!("{}/model-{}-{evidence}.jsonl", env!("CARGO_TARGET_TMPDIR"), case.seed);
-    std::fs::write(&file, run.history()).unwrap();
+    std::fs::write(&file, run::as_text(&run.header, &run.events)).unwrap();
     println!("To see the history: splitbrain check {file}");
 }
 
-fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var(SEEDS_VARIABLE) else {
-        return USUAL_SEEDS;
-    };
+fn selected_seeds() -> Option<Range<u64>> {
+    let text = std::env::var(SEEDS_VARIABLE).ok()?;
     let number = |text: &str| text.parse::<u64>().expect("a seed, or a range such as 0..1000");
-    match text.split_once("..") {
+    Some(match text.split_once("..") {
         Some((first, end)) => number(first)..number(end),
         None => number(&text)..number(&text) + 1,
-    }
+    })
+}
+
+/// Calls `work` with the number of each core, and with the number of all cores.
+fn on_each_core<T: Send>(work: impl Fn(usize, usize) -> T + Sync) -> Vec<T> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let work = &work;
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..cores).map(|core| scope.spawn(move || work(core, cores))).collect();
+        workers.into_iter().map(|worker| worker.join().unwrap()).collect()
+    })
 }
 
 #[test]
 fn verdicts_agree_with_the_truth() {
-    let seeds = seeds();
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let tally = std::thread::scope(|scope| {
-        let explains = seeds.end - seeds.start == 1;
-        let blocks = (0..threads as u64).map(|n| seeds.clone().filter(move |seed| seed / TWINS % threads as u64 == n));
-        let workers: Vec<_> = blocks
-            .map(|seeds| scope.spawn(move || Tally::of(seeds, explains)))
-            .collect();
-        workers
-            .into_iter()
-            .fold(Tally::default(), |all, worker| all.merge(worker.join().unwrap()))
+    let seeds = selected_seeds().unwrap_or(USUAL_SEEDS);
+    let explains = seeds.end - seeds.start == 1;
+    let tallies = on_each_core(|core, cores| {
+        let own = seeds.clone().filter(|seed| (seed / TWINS) as usize % cores == core);
+        Tally::of(own, explains)
     });
+    let tally = tallies.into_iter().fold(Tally::default(), Tally::merge);
     for (line, seeds) in &tally.lines {
         println!("{:7} {line}, such as {:?}", seeds.len(), &seeds[..seeds.len().min(4)]);
     }
@@ -232,7 +250,7 @@ fn verdicts_agree_with_the_truth() {
     assert!(
         new.is_empty(),
         "the verdicts of the seeds {new:?} contradict the truth. To see one with its history:\n  \
-         {SEEDS_VARIABLE}={} cargo t --test model -- --nocapture",
+         {SEEDS_VARIABLE}={} cargo t --test model truth -- --nocapture",
         new[0]
     );
     // A model that does no harm would pass each property.

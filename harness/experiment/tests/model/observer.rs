@@ -6,9 +6,9 @@ use splitbrain_core::deploy::SignalKey;
 use splitbrain_core::{Answer, Epoch, Nanos, Outcome, Reign, Role, Status, UnsolicitedEvent, WorldEvent};
 
 /// Time for which an answer waits for a late line `deposed`.
-const HOLD: Nanos = Nanos::millis(100);
+pub const HOLD: Nanos = Nanos::millis(100);
 pub const SAMPLE_INTERVAL: Nanos = Nanos::millis(100);
-const MAX_WORK_WAIT: Nanos = Nanos::millis(1200);
+pub const MAX_WORK_WAIT: Nanos = Nanos::millis(1200);
 pub const IDLE: Nanos = Nanos::secs(2);
 const BETWEEN_JOBS: Nanos = Nanos::millis(200);
 const END_DELAY: Nanos = Nanos::millis(500);

@@ -1,7 +1,7 @@
 //! Compares what the checkers say with the truth.
-use crate::case::{Case, Server};
+use crate::laws::Law;
 use crate::oracle::{Harm, Oracle, longest};
-use crate::run::{Judgement, Run};
+use crate::run::Judgement;
 use crate::truth::Span;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Validity};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ pub enum Property {
     FiguresAreTrue,
     CausesAreTrue,
     SourcesAgree,
-    UnrelatedFaultChangesNothing,
+    Law(Law),
 }
 
 pub struct Breach {
@@ -128,25 +128,4 @@ pub fn of_twins(runs: [(Oracle, &Judgement); 2]) -> Option<Breach> {
     let shared = harms.intersection(&others).find(|harm| lasting.contains(harm))?;
     let detail = format!("{first:?} and {second:?} with {sources:?}");
     (first != second).then(|| breach(Property::SourcesAgree, format!("{shared:?}"), detail))
-}
-
-/// Judges the run again without its unrelated fault. With an unknown server, nobody can tell that it is unrelated.
-pub fn of_unrelated_fault(case: &Case, run: &Run, said: &Judgement) -> Option<Breach> {
-    let is_unrelated = case.has_unrelated_fault && case.evidence.server != Server::Unknown;
-    let plain = is_unrelated.then(|| run.without_unrelated_fault())??.judge();
-    let outline = |said: &Judgement| {
-        let notable = said
-            .verdicts
-            .iter()
-            .filter(|verdict| verdict.validity != Validity::Valid);
-        let verdicts = notable.map(|verdict| format!("{} {:?}", verdict.checker, verdict.validity));
-        verdicts
-            .chain(said.cause_names().into_iter().map(String::from))
-            .collect::<BTreeSet<_>>()
-    };
-    let with = outline(said);
-    let without = outline(&plain);
-    let changed = with.symmetric_difference(&without).next()?;
-    let detail = format!("{with:?} with the fault, and {without:?} without it");
-    Some(breach(Property::UnrelatedFaultChangesNothing, changed, detail))
 }

@@ -3,10 +3,10 @@ use crate::case::Case;
 use crate::truth::Truth;
 use crate::world::Cluster;
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{Action, Body, Event, Header, Nanos, Validity, Verdict, verdict};
+use splitbrain_core::{Event, Header, History, Nanos, Validity, Verdict, verdict};
 use splitbrain_experiment::{Harness, Scenarios, create_history_header, event_loop, plan_file};
 use splitbrain_nemesis::Nemesis;
-use splitbrain_report::causes::{self, Diagnosis, Explanation};
+use splitbrain_report::causes::{self, Diagnosis};
 use std::collections::BTreeMap;
 
 /// The replicas never talk to each other. No scenario cuts only one direction of a link.
@@ -88,56 +88,43 @@ impl Laboratory {
 
 impl Run {
     pub fn judge(&self) -> Judgement {
-        let header = &self.header;
-        let events = &self.events;
-        let mut judge = splitbrain_elections::Judge::new(header.clone());
-        events.iter().for_each(|event| judge.process_event(event));
-        let verdicts = judge.finish();
-        let run = splitbrain_report::Run {
-            header,
-            events: &self.events,
-            verdicts: &verdicts,
-            replay_command: "",
-            title: "",
-            partial_line_bytes: 0,
-            facts: &Default::default(),
-        };
-        let Explanation { causes, .. } = causes::of_run(&run);
+        let verdicts = splitbrain_elections::judge(&self.header, &self.events);
+        let causes = report_of(&self.header, &self.events, &verdicts, causes::of_run).causes;
         Judgement { verdicts, causes }
     }
 
-    /// Returns the same run without any trace of the unrelated fault.
-    pub fn without_unrelated_fault(&self) -> Option<Run> {
-        let unrelated = self.events.iter().find_map(|event| match &event.body {
-            Body::Fault(step) if matches!(&step.action, Action::Block { links } if links.to_vec().len() == 1) => {
-                Some(step.fault)
-            }
-            _ => None,
-        })?;
-        let mut header = self.header.clone();
-        let mut events = self.events.clone();
-        header
-            .plan
-            .script
-            .retain(|fault| fault.cut().is_none_or(|links| links.len() > 1));
-        events.retain(|event| match &event.body {
-            Body::Fault(step) | Body::Verify(step) | Body::Heal(step) => step.fault != unrelated,
-            _ => true,
-        });
-        events
-            .iter_mut()
-            .zip(0..)
-            .for_each(|(event, index)| event.index = index);
-        let truth = self.truth.clone();
-        Some(Run { header, events, truth })
+    pub fn into_history(self) -> History {
+        History {
+            header: self.header,
+            events: self.events,
+            partial_line_bytes: 0,
+        }
     }
+}
 
-    /// Returns the history in the format of its file.
-    pub fn history(&self) -> String {
-        let events = self.events.iter().map(|event| serde_json::to_string(event).unwrap());
-        let lines = [serde_json::to_string(&self.header).unwrap()].into_iter().chain(events);
-        lines.map(|line| line + "\n").collect()
-    }
+/// Passes a judged history to a function of the reports.
+pub fn report_of<T>(
+    header: &Header,
+    events: &[Event],
+    verdicts: &[Verdict],
+    read: impl FnOnce(&splitbrain_report::Run) -> T,
+) -> T {
+    read(&splitbrain_report::Run {
+        header,
+        events,
+        verdicts,
+        replay_command: "",
+        title: "",
+        partial_line_bytes: 0,
+        facts: &Default::default(),
+    })
+}
+
+/// Returns a history in the format of its file.
+pub fn as_text(header: &Header, events: &[Event]) -> String {
+    let events = events.iter().map(|event| serde_json::to_string(event).unwrap());
+    let lines = [serde_json::to_string(header).unwrap()].into_iter().chain(events);
+    lines.map(|line| line + "\n").collect()
 }
 
 impl Judgement {
@@ -149,9 +136,5 @@ impl Judgement {
     pub fn is_green(&self) -> bool {
         let mut anomalies = self.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
         self.validity() < Validity::Unknown && anomalies.all(|anomaly| anomaly.is_brief_overlap())
-    }
-
-    pub fn cause_names(&self) -> Vec<&str> {
-        self.causes.iter().map(|cause| cause.name.as_str()).collect()
     }
 }
