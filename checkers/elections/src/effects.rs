@@ -15,12 +15,15 @@
 //! The verdict is unknown if the command failed, printed too few rows, or named a writer that is no host. It is also
 //! unknown if a sampled status showed reigns so short that others may have been missed.
 //!
+//! One row without a token between two turns of a successor is a late write, as in [`crate::write_order`].
+//!
 //! Caveat: a single stale write can hide behind a reign without writes, or behind one of the additional turns.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::{Fact, fact};
-use crate::figures::{IN_EFFECTS, figure};
+use crate::figures::{IN_EFFECTS, counts};
 use crate::findings::count;
 use crate::keys::MIN_ROWS;
+use crate::order::{Act, Conflict, Order, Owner, Rule, Terms};
 use crate::state::{State, StrongEvidence};
 use crate::table;
 use splitbrain_core::agreement::Agreement;
@@ -35,6 +38,12 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     about: "in the program's own resource, reigns do not interleave, and tokens rise from writer to writer",
     applies: |header| header.plan.deploy.effects.is_some(),
     new: || Box::<Effects>::default(),
+};
+
+const TOKENS: Terms = Terms {
+    guarantee: Guarantee::OrderedEffects,
+    noun: "token",
+    deed: |act| format!("wrote with the token {}", act.number),
 };
 
 /// Number of turns that an anomaly quotes.
@@ -163,48 +172,52 @@ impl Effects {
         Some((fact(Guarantee::OrderedEffects, title, story, &[listed], &hosts), excess))
     }
 
-    /// Finds consecutive rows of two replicas with one token. Other repetitions of a token include a decrease.
-    fn shared_tokens(&self, listed: Position, state: &State) -> Option<Disorder> {
-        let shared = self.runs.windows(2).filter_map(|pair| {
-            let ((_, token), (next, _)) = pair[0].tokens.zip(pair[1].tokens)?;
-            let hosts = [replica(&pair[0].writer, state)?, replica(&pair[1].writer, state)?];
-            (token == next && hosts[0] != hosts[1]).then_some((hosts, token.0, pair[1].first))
-        });
-        let ([a, b], token, row) = shared.clone().next()?;
-        let story = vec![format!(
-            "Row {} by {a} and row {row} by {b} both have the token {token} (#{}).",
-            row - 1,
-            listed.index
-        )];
-        let times = shared.count() as u64;
-        let title = match times {
-            1 => format!("{a} and {b} both wrote with the token {token}"),
-            n => format!("two writers used one token {n} times, first {a} and {b} with the token {token}"),
-        };
-        Some((fact(Guarantee::OrderedEffects, title, story, &[listed], &[a, b]), times))
+    /// The scale is the number of the row. The tokens within one run of rows do not decrease.
+    fn token_order(&self, listed: Position, state: &State) -> Order {
+        let mut order = Order::new(Rule::Fence);
+        let stranger = "unknown".parse().expect("the name is valid");
+        for run in &self.runs {
+            let Some((first, last)) = run.tokens else { continue };
+            let (host, owner) = match replica(&run.writer, state) {
+                Some(host) => (host, Owner::Host),
+                None => (run.writer.parse().unwrap_or(stranger), Owner::Unknown),
+            };
+            for (token, row) in [(first, run.first), (last, run.first + run.rows - 1)] {
+                order.add(Act::new(host, token.0, listed).owned_by(owner).between(row, row));
+            }
+        }
+        order
     }
+}
 
-    fn decreasing_tokens(&self, listed: Position) -> Option<Disorder> {
-        let decreases = self.runs.windows(2).filter_map(|pair| {
-            let ((_, high), (low, _)) = pair[0].tokens.zip(pair[1].tokens)?;
-            (low < high).then_some((&pair[0], high.0, &pair[1], low.0))
-        });
-        let (before, high, after, low) = decreases.clone().next()?;
-        let story = vec![format!(
-            "Row {} by {} has the token {high}, and the next row by {} has the token {low} (#{}).",
-            after.first - 1,
-            before.writer,
-            after.writer,
-            listed.index
-        )];
-        let times = decreases.count() as u64;
-        let title = format!("the token in the resource decreased {}", count(times, "time", "times"));
-        let hosts: Vec<_> = [before, after]
-            .iter()
-            .filter_map(|run| run.writer.parse().ok())
-            .collect();
-        Some((fact(Guarantee::OrderedEffects, title, story, &[listed], &hosts), times))
+/// Describes the first of `conflicts`, which stands for all of them.
+fn wrong_tokens(conflicts: &[Conflict]) -> Option<Disorder> {
+    let first = conflicts.first()?;
+    let mut found = TOKENS.fact(first);
+    found.explanation.push(format!(
+        "These are the rows {} and {}.",
+        first.earlier.end, first.later.end
+    ));
+    if conflicts.len() > 1 {
+        found.title += &format!(" (the first of {} such rows)", conflicts.len());
     }
+    Some((found.of_kind(table::Kind::Disorder), conflicts.len() as u64))
+}
+
+/// Removes the first late write of each pair of hosts, and joins the turns around it.
+fn without_late_writes(turns: &[Turn]) -> Vec<Turn> {
+    let mut writers = BTreeSet::new();
+    let mut pairs = BTreeSet::new();
+    let mut kept: Vec<Turn> = Vec::new();
+    for (n, turn) in turns.iter().enumerate() {
+        let successor = kept.last().map(|before| before.host);
+        let is_enclosed = turn.rows == 1 && turns.get(n + 1).map(|after| after.host) == successor;
+        let is_late = !writers.insert(turn.host) && is_enclosed && pairs.insert((turn.host, successor));
+        if !is_late && successor != Some(turn.host) {
+            kept.push(*turn);
+        }
+    }
+    kept
 }
 
 fn replica(writer: &str, state: &State) -> Option<Name> {
@@ -277,26 +290,35 @@ impl Checker for Effects {
             (false, _, Some(error)) => return unknown(&format!("failed to read the effects: {error}")),
             (false, _, None) => return unknown("the run ended before the effects were read"),
         };
-        let of_tokens = [self.decreasing_tokens(listed), self.shared_tokens(listed, state)];
-        let mut disorders: Vec<_> = of_tokens.into_iter().flatten().collect();
+        let (falls, shared): (Vec<_>, Vec<_>) = self
+            .token_order(listed, state)
+            .conflicts
+            .into_iter()
+            .partition(Conflict::is_fall);
+        let mut disorders = Vec::from_iter(wrong_tokens(&falls).into_iter().chain(wrong_tokens(&shared)));
+        let mut found = Vec::new();
         let (turns, mut doubt) = match self.turns(state) {
             Ok(turns) => (turns, None),
             Err(why) => (Vec::new(), Some(why)),
         };
         match (self.interleaving(&turns, listed, state), uncountable_reigns(state)) {
             (Some(_), Some(why)) => doubt = Some(format!("the writers alternate, but {why}")),
-            (Some((found, rows)), None) => {
-                // One late write does not show that a host still acted as the leader.
-                self.interleaved.extend(found.hosts.iter().filter(|_| rows > 1));
-                disorders.push((found, rows));
+            (Some((late, _)), None) if self.interleaving(&without_late_writes(&turns), listed, state).is_none() => {
+                found.push(late.of_kind(table::Kind::LateWrite).judge(state));
+            }
+            (Some((fact, rows)), None) => {
+                // One wrong turn does not show that a host still acted as the leader.
+                if rows > 1 {
+                    self.interleaved.extend(&fact.hosts);
+                }
+                disorders.push((fact.of_kind(table::Kind::Disorder), rows));
             }
             (None, _) => {}
         }
         let rows = self.runs.iter().map(|run| run.rows).sum();
-        let changes = turns.len().saturating_sub(1);
-        let mut found = Vec::new();
+        let changes = turns.len().saturating_sub(1) as u64;
         for (fact, wrong) in disorders {
-            match fact.of_kind(table::Kind::Disorder).judge_rows(wrong, rows, state) {
+            match fact.judge_rows(wrong, rows, state) {
                 Ok(anomaly) => found.push(anomaly),
                 Err(why) => doubt = Some(why),
             }
@@ -312,7 +334,7 @@ impl Checker for Effects {
         }
         let summary = format!(
             "the writer changed {} in {}{}",
-            count(changes as u64, "time", "times"),
+            count(changes, "time", "times"),
             count(rows, "row", "rows"),
             if found.is_empty() {
                 ", and elections explain each change"
@@ -321,13 +343,9 @@ impl Checker for Effects {
             }
         );
         let mut verdict = Verdict::new(CHECKER.name, summary, found);
-        verdict.measurements = vec![
-            figure("effects", rows as f64, ""),
-            figure("writer changes", changes as f64, ""),
-        ];
+        verdict.measurements = counts(&[("effects", rows), ("writer changes", changes)]);
         if self.runs.iter().any(|run| run.tokens.is_some()) {
-            let times = self.decreasing_tokens(listed).map_or(0, |(_, times)| times);
-            verdict.measurements.push(figure(IN_EFFECTS, times as f64, ""));
+            verdict.measurements.extend(counts(&[(IN_EFFECTS, falls.len() as u64)]));
         }
         verdict
     }

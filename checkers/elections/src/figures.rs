@@ -27,6 +27,11 @@ pub(crate) fn figure(name: &str, value: f64, unit: &str) -> Measurement {
     }
 }
 
+/// Creates measurements without a unit.
+pub(crate) fn counts(counts: &[(&str, u64)]) -> Vec<Measurement> {
+    counts.iter().map(|(name, n)| figure(name, *n as f64, "")).collect()
+}
+
 /// Returns the median, the 90th percentile and the maximum of `times` in seconds.
 pub(crate) fn percentiles(name: &str, times: Option<Percentiles>) -> Vec<Measurement> {
     let values = times.map(|times| [("p50", times.median), ("p90", times.p90), ("max", times.max)]);

@@ -11,12 +11,13 @@
 //!
 //! Caveat: a minority of several servers is not checked, because the history does not show which of them can vote.
 use crate::checker::{Checker, CheckerInfo};
-use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::{Findings, count};
+use crate::pending::Pending;
 use crate::state::State;
+use crate::story::{sentence, tell};
 use splitbrain_core::event::Position;
-use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Nanos, Process, SmallMap, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Nanos, SmallMap, Verdict};
 use std::collections::BTreeSet;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -35,8 +36,7 @@ struct IsolatedWrites {
     /// Faults whose injection or healing has begun, but has not succeeded. Their effect is uncertain.
     changing: BTreeSet<u32>,
     isolated: SmallMap<Name, Isolation>,
-    /// Invocation of the pending insert of each client.
-    pending: SmallMap<u32, Position>,
+    inserts: Pending,
     longest: Option<Nanos>,
     /// A server that accepted a late insert, but answered too slowly for a proof.
     slow: Option<Name>,
@@ -102,8 +102,17 @@ impl IsolatedWrites {
             self.slow = Some(host);
         }
         if duration > bound + TOLERANCE && !std::mem::replace(&mut isolation.is_reported, true) {
-            let found = describe(host, [isolation.since, invoked, acknowledged], bound);
-            self.findings.add(found);
+            let late = format!("{duration} later, it received an insert, and acknowledged it");
+            let story = [
+                sentence(
+                    isolation.since,
+                    host,
+                    format!("{host} ran without contact to any other server"),
+                ),
+                sentence(acknowledged, host, late).since(Some(invoked)),
+            ];
+            let title = format!("{host} accepted inserts for more than {bound} after its isolation");
+            self.findings.add(tell(Guarantee::IsolatedWrites, title, story));
         }
     }
 }
@@ -111,28 +120,21 @@ impl IsolatedWrites {
 impl Checker for IsolatedWrites {
     fn process_event(&mut self, event: &Event, state: &State) {
         let at = event.position();
-        match (&event.body, event.kind, event.process) {
-            (Body::Fault(step) | Body::Heal(step), Kind::Ok, _) => {
-                self.changing.remove(&step.fault);
-            }
-            (Body::Fault(step), Kind::Invoke, _) => {
-                self.changing.insert(step.fault);
-            }
-            (Body::Heal(step), Kind::Invoke, _) => {
+        match (&event.body, event.kind) {
+            (Body::Fault(step) | Body::Heal(step), Kind::Ok) => drop(self.changing.remove(&step.fault)),
+            (Body::Fault(step), Kind::Invoke) => drop(self.changing.insert(step.fault)),
+            (Body::Heal(step), Kind::Invoke) => {
                 self.changing.insert(step.fault);
                 self.isolated.clear();
             }
-            (Body::Stalled { .. }, ..) => self.isolated.clear(),
-            (Body::Insert { .. }, Kind::Invoke, Process::Client(client)) => {
-                self.pending.insert(client, at);
-            }
-            (Body::Insert { host, .. }, kind, Process::Client(client)) => {
-                if let (Some(invoked), Kind::Ok) = (self.pending.remove(&client), kind) {
+            (Body::Stalled { .. }, _) => self.isolated.clear(),
+            (Body::Insert { host, .. }, _) => {
+                if let Some(invoked) = self.inserts.success(event) {
                     self.record_answer(*host, at, state);
                     self.check_insert(*host, invoked, at, state);
                 }
             }
-            (Body::Observe { host, .. }, Kind::Ok, _) => self.record_answer(*host, at, state),
+            (Body::Observe { host, .. }, Kind::Ok) => self.record_answer(*host, at, state),
             _ => {}
         }
         if state.faults.last_change == Some(at) {
@@ -170,22 +172,4 @@ impl Checker for IsolatedWrites {
             .collect();
         verdict
     }
-}
-
-fn describe(host: Name, evidence: [Position; 3], bound: Nanos) -> Fact {
-    let [since, invoked, acknowledged] = evidence;
-    let story = vec![
-        format!(
-            "{host} ran without contact to any other server since {} (#{}).",
-            since.time, since.index
-        ),
-        format!(
-            "{} later, it received an insert (#{}), and acknowledged it (#{}).",
-            invoked.time - since.time,
-            invoked.index,
-            acknowledged.index
-        ),
-    ];
-    let title = format!("{host} accepted inserts for more than {bound} after its isolation");
-    fact(Guarantee::IsolatedWrites, title, story, &evidence, &[host])
 }

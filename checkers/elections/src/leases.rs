@@ -7,9 +7,9 @@
 //!
 //! A second checker reports candidates that were elected after their election key was deleted.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::facts::fact;
 use crate::findings::{Findings, count};
 use crate::state::State;
+use crate::story::{sentence, tell};
 use splitbrain_core::event::Position;
 use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, SmallMap, Verdict};
 
@@ -58,16 +58,16 @@ impl Checker for LeaseDuration {
                 if let Some((ttl, renewed)) = self.renewed.remove(&host)
                     && age * 100 < ttl * (100 - DRIFT_PERCENT)
                 {
-                    let story = vec![
-                        format!("A server renewed the lease of {host} for {ttl} (#{}).", renewed.index),
-                        format!(
-                            "{age} after the request for this renewal, the lease no longer existed (#{}).",
-                            at.index
+                    let story = [
+                        sentence(renewed, host, format!("A server renewed the lease of {host} for {ttl}")),
+                        sentence(
+                            at,
+                            host,
+                            format!("{age} after the request for this renewal, the lease was gone"),
                         ),
                     ];
                     let title = format!("the lease of {host} ended within {age}, but its time to live was {ttl}");
-                    self.findings
-                        .add(fact(Guarantee::LeaseDuration, title, story, &[renewed, at], &[host]));
+                    self.findings.add(tell(Guarantee::LeaseDuration, title, story));
                 }
             }
             _ => {}
@@ -110,17 +110,20 @@ impl Checker for ElectionKey {
                 .iter()
                 .rfind(|reign| (reign.host, reign.claim.epoch) == (host, epoch))
         {
-            let evidence = [reign.first_evidence, event.position()];
-            let story = vec![
-                format!("{host} was elected in epoch {epoch} (#{}).", evidence[0].index),
-                format!(
-                    "The key of {host} did not exist at the time of this election (#{}).",
-                    event.index
+            let story = [
+                sentence(
+                    reign.first_evidence,
+                    host,
+                    format!("{host} was elected in epoch {epoch}"),
+                ),
+                sentence(
+                    event.position(),
+                    host,
+                    format!("The key of {host} did not exist at this election"),
                 ),
             ];
             let title = format!("{host} was elected without its key");
-            self.findings
-                .add(fact(Guarantee::ElectionKey, title, story, &evidence, &[host]));
+            self.findings.add(tell(Guarantee::ElectionKey, title, story));
         }
     }
 

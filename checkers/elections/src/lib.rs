@@ -22,7 +22,6 @@
 mod acquittal;
 mod active_faults;
 mod address;
-mod applied;
 mod blame;
 mod checker;
 mod clean_takeover;
@@ -30,12 +29,9 @@ mod clients;
 mod contact;
 mod convergence;
 mod coverage;
-mod damage;
 mod disruptions;
-mod durability;
 mod effects;
 mod estimates;
-mod exactly_once;
 mod exclusion;
 mod excuses;
 mod facts;
@@ -46,32 +42,30 @@ mod final_agreement;
 mod findings;
 mod highest_leads;
 mod idle_lock;
-mod ids;
 mod invariants;
 mod isolated_writes;
 mod job_gaps;
 mod jobs;
 mod judgement;
 mod keys;
-mod leader_per_epoch;
 mod leases;
 mod linearizable;
 mod lock;
-mod lock_out;
 mod lock_promises;
 mod lock_servers;
 mod lost_writes;
 pub mod native_format;
-mod observers;
+mod order;
 mod overlap_activity;
 mod overload;
+mod pending;
 mod phase_extender;
 mod progress;
 mod quiet_periods;
 mod quorum;
 mod rate;
-mod real_time;
 mod recovery;
+mod register;
 mod replicas;
 mod restart;
 mod revisions;
@@ -83,13 +77,12 @@ mod state;
 mod step_down;
 mod step_down_evidence;
 mod step_faults;
-mod stonith;
-mod storage_order;
+mod storage;
+mod story;
 mod stuck_lock;
 mod table;
 mod takeovers;
 mod ticks;
-mod tokens;
 mod turns;
 mod unjudged;
 mod witness;
@@ -147,28 +140,28 @@ pub const CHECKERS: &[CheckerInfo] = &[
     witness::LOCK_CONTINUITY,
     convergence::CHECKER,
     quorum::CHECKER,
-    leader_per_epoch::CHECKER,
-    observers::CHECKER,
-    durability::REIGNS,
-    durability::EPOCHS,
+    order::claims::LEADER_PER_EPOCH,
+    order::claims::EPOCHS_PER_OBSERVER,
+    order::claims::REIGN_PER_EPOCH,
+    order::claims::DURABLE_EPOCHS,
     exclusion::CHECKER,
     step_down::CHECKER,
     leases::DURATION,
     leases::KEY,
-    real_time::EPOCHS,
-    tokens::CHECKER,
-    real_time::TOKENS,
-    storage_order::CHECKER,
-    damage::CHECKER,
-    stonith::CHECKER,
-    lock_out::CHECKER,
-    ids::UNIQUE,
-    ids::INCREASING,
-    exactly_once::CHECKER,
+    order::real_time::EPOCHS,
+    order::claims::TOKEN_PER_REIGN,
+    order::real_time::TOKENS,
+    storage::ORDER,
+    storage::DAMAGE,
+    storage::STONITH,
+    storage::LOCK_OUT,
+    order::data::UNIQUE_IDS,
+    order::data::RISING_IDS,
+    storage::EXACTLY_ONCE,
     lock::CHECKER,
     linearizable::CHECKER,
     linearizable::WRITES,
-    applied::CHECKER,
+    order::data::APPLIED_AGREEMENT,
     replicas::CHECKER,
     revisions::REVISIONS,
     revisions::WATCHES,

@@ -6,30 +6,35 @@
 //!
 //! Each grant of the lock starts a numbered period of leadership. Once a host has reported the end of a period, it must
 //! not use that period's number to answer new lock requests. Such an answer is a protocol violation.
-use crate::checker::{Checker, CheckerInfo};
-use crate::facts::fact;
-use crate::figures::{figure, percentiles};
+use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::figures::{counts, percentiles};
 use crate::findings::{Findings, count};
+use crate::order::{Act, Conflict, Order, Owner, Rule};
+use crate::pending::Pending;
 use crate::state::State;
+use crate::story::{sentence, tell};
 use crate::table;
-use splitbrain_core::event::Position;
 use splitbrain_core::failover::Percentiles;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Nanos, Process, Reign, SmallMap, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Nanos, Reign, SmallMap, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: "lock",
     about: "no host holds the lock in a reign that has ended; acquisitions, refusals and losses are counted",
     applies: |header| header.plan.workload == Workload::Lock,
-    new: || Box::<Lock>::default(),
+    new: || {
+        Box::new(Lock {
+            reigns: Order::per_host(Rule::Rises),
+            ..Lock::default()
+        })
+    },
 };
 
 #[derive(Default)]
 struct Lock {
-    /// Pending request of each client. An entry holds the invocation, and a copy of the host's entry in `ended` that
-    /// was made at the invocation.
-    pending: SmallMap<u32, (Position, Option<(Reign, Position)>)>,
-    ended: SmallMap<Name, (Reign, Position)>,
+    requests: Pending,
+    /// The reigns that have ended. A grant must have a higher one.
+    reigns: Order,
     /// Hosts that hold the lock. The value is `true` if a client has requested the release of the lock.
     holders: SmallMap<Name, bool>,
     latencies: Vec<Nanos>,
@@ -40,40 +45,36 @@ struct Lock {
 }
 
 impl Lock {
-    fn request(&mut self, host: Name, reign: Option<Reign>, client: u32, event: &Event) {
-        let at = event.position();
-        if event.kind == Kind::Invoke {
-            self.pending.insert(client, (at, self.ended.get(&host).copied()));
-            return;
-        }
-        let Some((invoked, ended)) = self.pending.remove(&client) else {
-            return;
-        };
-        match (event.kind, reign) {
-            (Kind::Ok, Some(reign)) => {
-                self.latencies.push(at.time - invoked.time);
+    fn request(&mut self, host: Name, reign: Option<Reign>, event: &Event) {
+        match (self.requests.success(event).zip(reign), event.kind) {
+            (Some((invoked, reign)), _) => {
+                self.latencies.push(event.time - invoked.time);
                 self.holders.insert(host, false);
-                if let Some((_, ended)) = ended.filter(|(last, _)| reign <= *last) {
-                    self.held_after_end(host, reign, [ended, invoked, at]);
+                let grant = Act::new(host, reign.0, event.position()).after(Some(invoked));
+                if let Some(conflict) = self.reigns.compare(grant) {
+                    self.held_after_end(conflict);
                 }
             }
-            (Kind::Fail, _) => self.refused += 1,
+            (_, Kind::Invoke) => {}
+            (_, Kind::Fail) => self.refused += 1,
             _ => self.unknown += 1,
         }
     }
 
-    fn held_after_end(&mut self, host: Name, reign: Reign, evidence: [Position; 3]) {
-        let [ended, invoked, answered] = evidence.map(|at| at.index);
-        let story = vec![
-            format!("{host} reported the end of its reign (#{ended})."),
-            format!("Later, the host received a request for the lock (#{invoked})."),
-            format!(
-                "The host answered that it holds the lock in reign {reign}, which had already ended (#{answered})."
-            ),
+    fn held_after_end(&mut self, Conflict { earlier, later }: Conflict) {
+        let host = later.host;
+        let end = format!("{host} reported the end of its reign {}", earlier.number);
+        let grant = format!(
+            "Later, {host} answered that it holds the lock in reign {}",
+            later.number
+        );
+        let story = [
+            sentence(earlier.at, host, end),
+            sentence(later.at, host, grant).since(later.since),
         ];
         let title = format!("{host} held the lock in a reign that had ended");
-        let found = fact(Guarantee::Exclusion, title, story, &evidence, &[host]);
-        self.findings.add(found.of_kind(table::Kind::Contradiction));
+        self.findings
+            .add(tell(Guarantee::Exclusion, title, story).of_kind(table::Kind::Contradiction));
     }
 
     fn released(&mut self, host: Name) {
@@ -82,24 +83,27 @@ impl Lock {
 }
 
 impl Checker for Lock {
+    fn topics(&self) -> &'static [Topic] {
+        &[]
+    }
+
     fn process_event(&mut self, event: &Event, _: &State) {
-        match (event.process, &event.body) {
-            (Process::Client(client), Body::Acquire { host, reign, .. }) => self.request(*host, *reign, client, event),
-            (_, Body::Release { host }) if event.kind == Kind::Invoke => {
-                if let Some(release) = self.holders.get_mut(host) {
+        match event.body {
+            Body::Acquire { host, reign, .. } => self.request(host, reign, event),
+            Body::Release { host } if event.kind == Kind::Invoke => {
+                if let Some(release) = self.holders.get_mut(&host) {
                     *release = true;
                 }
             }
-            (_, Body::Deposed { host, reign, .. }) => {
-                self.ended.insert(*host, (*reign, event.position()));
-                self.released(*host);
+            Body::Deposed { host, reign, .. } => {
+                self.reigns
+                    .add(Act::new(host, reign.0, event.position()).owned_by(Owner::Act));
+                self.released(host);
             }
-            (_, Body::Started { host, .. }) => {
-                self.ended.remove(host);
-                self.released(*host);
-                // After a restart, a host counts its reigns from 1 again, so the stored reign numbers are no longer
-                // valid.
-                self.pending.values_mut().for_each(|(_, ended)| *ended = None);
+            // After a restart, a host counts its reigns from 1 again.
+            Body::Started { host, .. } => {
+                self.reigns.forget(host);
+                self.released(host);
             }
             _ => {}
         }
@@ -123,11 +127,11 @@ impl Checker for Lock {
             lost = count(self.lost, "time", "times")
         );
         let mut verdict = self.findings.verdict(CHECKER.name, state, summary);
-        verdict.measurements = vec![
-            figure("locks got", acquired as f64, ""),
-            figure("locks refused", self.refused as f64, ""),
-            figure("locks lost while held", self.lost as f64, ""),
-        ];
+        verdict.measurements = counts(&[
+            ("locks got", acquired),
+            ("locks refused", self.refused),
+            ("locks lost while held", self.lost),
+        ]);
         verdict
             .measurements
             .extend(percentiles("acquire", Percentiles::of(&mut self.latencies)));

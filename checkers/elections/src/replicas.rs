@@ -4,59 +4,72 @@
 //! of the log. A server that lags has another position. Only the first mismatch is reported, because all later states
 //! will differ too. The verdict is unknown if the servers reported no common revision at the end.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::facts::fact;
+use crate::facts::Fact;
 use crate::figures::figure;
 use crate::findings::{Findings, count};
+use crate::order::{Act, Order, Owner, Rule, Terms};
 use crate::state::State;
-use splitbrain_core::event::Position;
 use splitbrain_core::replicas::ReportedRevisions;
-use splitbrain_core::revisions::MemberRevision;
-use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Verdict, name};
-use std::collections::BTreeMap;
+use splitbrain_core::{Body, Event, Guarantee, Nanos, Verdict, name};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::ReplicaAgreement.name(),
     about: "all servers have the same state at the same revision",
     applies: |header| crate::is_promised(header, Guarantee::ReplicaAgreement),
-    new: || Box::<ReplicaAgreement>::default(),
+    new: || {
+        Box::new(ReplicaAgreement {
+            hashes: Order::new(Rule::Unique),
+            positions: Order::new(Rule::Unique),
+            ..ReplicaAgreement::default()
+        })
+    },
+};
+
+const HASHES: Terms = Terms {
+    guarantee: Guarantee::ReplicaAgreement,
+    noun: "revision",
+    deed: |act| format!("had the hash {:x}", act.state()[0]),
+};
+
+const POSITIONS: Terms = Terms {
+    noun: "log position",
+    deed: |act| {
+        format!(
+            "had applied the log up to there, and had the revision {}",
+            act.state()[0]
+        )
+    },
+    ..HASHES
 };
 
 #[derive(Default)]
 struct ReplicaAgreement {
     revisions: ReportedRevisions,
-    /// The first hash that was reported for each revision, as `(server, hash, event)`.
-    first: BTreeMap<u64, (Name, u64, Position)>,
-    /// The same for the revision at each index of the log.
-    first_revisions: BTreeMap<u64, (Name, u64, Position)>,
-    /// The times of the first and of the last report of the option `writers`, and the writes between them.
-    background_writes: Option<(Nanos, Nanos, u64)>,
+    hashes: Order,
+    positions: Order,
+    /// The times of the first and of the last report of the option `writers`.
+    background: Option<(Nanos, Nanos)>,
+    /// Number of the writes between these reports.
+    background_writes: u64,
     last_error: Option<String>,
     findings: Findings,
 }
 
 impl ReplicaAgreement {
-    fn compare_positions(&mut self, server: Name, state: MemberRevision, at: Position) {
-        let Some(index) = state.index else { return };
-        let report = (server, state.revision, at);
-        let first @ (other, revision, before) = *self.first_revisions.entry(index).or_insert(report);
-        if revision != state.revision && self.findings.is_empty() {
-            let story = [first, report].map(|(server, revision, at)| {
-                format!(
-                    "{server} had applied the log up to there, and had the revision {revision} (#{}).",
-                    at.index
-                )
-            });
-            let title = format!("{other} and {server} have different revisions at index {index} of the log");
-            let evidence = [before, at];
-            let hosts = [other, server];
-            self.findings.add(fact(
-                Guarantee::ReplicaAgreement,
-                title,
-                story.into(),
-                &evidence,
-                &hosts,
-            ));
-        }
+    fn compare(&mut self, event: &Event) -> Option<Fact> {
+        let act = |server, number, state| Act::new(server, number, event.position()).owned_by(Owner::State([state, 0]));
+        Some(match event.body {
+            Body::Replica {
+                server,
+                revision,
+                digest,
+                ..
+            } => HASHES.fact(&self.hashes.add(act(server, revision, digest))?),
+            Body::Revision(server, status) => {
+                POSITIONS.fact(&self.positions.add(act(server, status.index?, status.revision))?)
+            }
+            _ => return None,
+        })
     }
 }
 
@@ -67,42 +80,18 @@ impl Checker for ReplicaAgreement {
 
     fn process_event(&mut self, event: &Event, _: &State) {
         self.revisions.apply_event(event);
-        if let (Body::Digest { .. }, Some(error)) = (&event.body, &event.error) {
-            self.last_error = Some(error.clone());
-        }
-        match (&event.body, &mut self.background_writes) {
-            (Body::Revision(server, state), _) => {
-                self.compare_positions(*server, *state, event.position());
-            }
-            (Body::BackgroundWrites { count, .. }, Some((_, last, writes))) => {
+        match (&event.body, &mut self.background) {
+            (Body::Digest { .. }, _) if event.error.is_some() => self.last_error.clone_from(&event.error),
+            (Body::BackgroundWrites { count, .. }, Some((_, last))) => {
                 *last = event.time;
-                *writes = writes.saturating_add(*count);
+                self.background_writes = self.background_writes.saturating_add(*count);
             }
-            (Body::BackgroundWrites { .. }, none) => *none = Some((event.time, event.time, 0)),
+            (Body::BackgroundWrites { .. }, none) => *none = Some((event.time, event.time)),
             _ => {}
         }
-        let Body::Replica {
-            server,
-            revision,
-            digest,
-            ..
-        } = event.body
-        else {
-            return;
-        };
-        let report = (server, digest, event.position());
-        let first @ (other, other_digest, before) = *self.first.entry(revision).or_insert(report);
-        if other_digest != digest && self.findings.is_empty() {
-            let story = [first, report]
-                .map(|(server, digest, at)| format!("The state of {server} had the hash {digest:x} (#{}).", at.index));
-            let title = format!("{other} and {server} have different states at revision {revision}");
-            let found = fact(
-                Guarantee::ReplicaAgreement,
-                title,
-                story.into(),
-                &[before, event.position()],
-                &[other, server],
-            );
+        if let Some(found) = self.compare(event)
+            && self.findings.is_empty()
+        {
             self.findings.add(found);
         }
     }
@@ -133,8 +122,8 @@ impl Checker for ReplicaAgreement {
             ),
         };
         let mut verdict = self.findings.verdict(CHECKER.name, state, summary);
-        if let Some((first, last, writes)) = self.background_writes.filter(|(first, last, _)| first < last) {
-            let rate = writes as f64 / (last - first).as_secs_f64();
+        if let Some((first, last)) = self.background.filter(|(first, last)| first < last) {
+            let rate = self.background_writes as f64 / (last - first).as_secs_f64();
             verdict.measurements.push(figure("background writes", rate, "1/s"));
         }
         verdict

@@ -6,9 +6,11 @@
 //! An omission needs a change that some member has acknowledged or shown. If members disagree on the revisions, it is
 //! unclear what a watch should contain, and only this disagreement is reported.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::facts::{Fact, fact};
+use crate::facts::Fact;
 use crate::findings::{Findings, count};
+use crate::order::{Act, Order, Rule, Terms};
 use crate::state::State;
+use crate::story::{Sentence, sentence, tell};
 use splitbrain_core::event::Position;
 use splitbrain_core::revisions::{KeyChange, WatchBatch};
 use splitbrain_core::{Body, Event, Guarantee, Header, Name, Verdict};
@@ -18,7 +20,13 @@ pub(crate) const REVISIONS: CheckerInfo = CheckerInfo {
     name: "revisions",
     about: "the revision of a member never decreases, and all members give a change the same revision",
     applies: is_etcd,
-    new: || Box::<Revisions>::default(),
+    new: || {
+        Box::new(Revisions {
+            changes: Changes::default(),
+            statuses: Order::per_host(Rule::NeverFalls),
+            findings: Findings::default(),
+        })
+    },
 };
 
 pub(crate) const WATCHES: CheckerInfo = CheckerInfo {
@@ -34,16 +42,30 @@ fn is_etcd(header: &Header) -> bool {
     header.plan.system == "etcd"
 }
 
-/// A change, with the member and the event that have first shown it.
-type Shown = (KeyChange, Name, Position);
+const STATUSES: Terms = Terms {
+    guarantee: Guarantee::Linearizable,
+    noun: "revision",
+    deed: |act| format!("had the revision {} in its status", act.number),
+};
 
-fn describe(change: KeyChange) -> String {
-    let what = if change.deleted { "deletion" } else { "creation" };
-    format!("the {what} of the key {} at revision {}", change.key, change.revision)
+/// A change, with the member and the event that have first shown it.
+#[derive(Clone, Copy)]
+struct Shown {
+    change: KeyChange,
+    host: Name,
+    at: Position,
 }
 
-fn sentence((change, host, at): Shown) -> String {
-    format!("{host} showed {} (#{}).", describe(change), at.index)
+impl Shown {
+    fn describe(&self) -> String {
+        let KeyChange { key, revision, deleted } = self.change;
+        let what = if deleted { "deletion" } else { "creation" };
+        format!("the {what} of the key {key} at revision {revision}")
+    }
+
+    fn sentence(&self) -> Sentence {
+        sentence(self.at, self.host, format!("{} showed {}", self.host, self.describe()))
+    }
 }
 
 /// The changes that the members have acknowledged, or delivered to a watch.
@@ -51,44 +73,50 @@ fn sentence((change, host, at): Shown) -> String {
 struct Changes {
     by_revision: BTreeMap<u64, Shown>,
     by_key: BTreeMap<(u64, bool), Shown>,
-    /// The first two that contradict each other. Many later ones do so too.
-    conflict: Option<[Shown; 2]>,
+    /// After the first two changes that contradict each other, many later ones do so too.
+    has_conflict: bool,
 }
 
 impl Changes {
-    fn apply_event(&mut self, event: &Event) {
+    /// Returns the first conflict.
+    fn apply_event(&mut self, event: &Event) -> Option<Fact> {
         let (Body::Changed { host, changes } | Body::Watched(host, WatchBatch { changes, .. })) = &event.body else {
-            return;
+            return None;
         };
-        for change in changes {
-            let new = (*change, *host, event.position());
+        let mut found = None;
+        for &change in changes {
+            let new = Shown {
+                change,
+                host: *host,
+                at: event.position(),
+            };
             let known = [
                 *self.by_key.entry((change.key, change.deleted)).or_insert(new),
                 *self.by_revision.entry(change.revision).or_insert(new),
             ];
-            let other = known.into_iter().find(|(known, ..)| known != change);
-            self.conflict = self.conflict.or(other.map(|old| [old, new]));
+            if let (false, Some(old)) = (self.has_conflict, known.iter().find(|old| old.change != change)) {
+                self.has_conflict = true;
+                found = Some(conflict(old, &new));
+            }
         }
+        found
     }
 }
 
-fn conflict([old, new]: [Shown; 2]) -> Fact {
-    let title = match [old.0.revision, new.0.revision] {
+fn conflict(old: &Shown, new: &Shown) -> Fact {
+    let title = match [old.change.revision, new.change.revision] {
         [first, second] if first == second => format!("two changes have the revision {first}"),
         [first, second] => format!(
             "one change has the revision {first} on {}, and {second} on {}",
-            old.1, new.1
+            old.host, new.host
         ),
     };
-    let story = [old, new].map(sentence).into();
-    fact(Guarantee::Linearizable, title, story, &[old.2, new.2], &[old.1, new.1])
+    tell(Guarantee::Linearizable, title, [old.sentence(), new.sentence()])
 }
 
-#[derive(Default)]
 struct Revisions {
     changes: Changes,
-    /// The last revision in the status of each member.
-    latest: BTreeMap<Name, (u64, Position)>,
+    statuses: Order,
     findings: Findings,
 }
 
@@ -98,26 +126,16 @@ impl Checker for Revisions {
     }
 
     fn process_event(&mut self, event: &Event, _: &State) {
-        let had_conflict = self.changes.conflict.is_some();
-        self.changes.apply_event(event);
-        if let Some(pair) = self.changes.conflict.filter(|_| !had_conflict) {
-            self.findings.add(conflict(pair));
-        }
-        if let Body::Revision(host, state) = &event.body
-            && let (new, at) = (state.revision, event.position())
-            && let Some((old, before)) = self.latest.insert(*host, (new, at))
-            && new < old
-        {
-            let story = [(old, before), (new, at)]
-                .map(|(revision, at)| format!("The status of {host} had the revision {revision} (#{}).", at.index));
-            let title = format!("the revision of {host} decreased from {old} to {new}");
-            self.findings.add(fact(
-                Guarantee::Linearizable,
-                title,
-                story.into(),
-                &[before, at],
-                &[*host],
-            ));
+        let found = match &event.body {
+            // A member reports one status after the other.
+            Body::Revision(host, status) => {
+                let act = Act::new(*host, status.revision, event.position()).between(event.index, event.index);
+                self.statuses.add(act).map(|conflict| STATUSES.fact(&conflict))
+            }
+            _ => self.changes.apply_event(event),
+        };
+        if let Some(found) = found {
+            self.findings.add(found);
         }
     }
 
@@ -126,7 +144,7 @@ impl Checker for Revisions {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        if self.latest.is_empty() && self.findings.is_empty() {
+        if self.statuses.compared == 0 && self.findings.is_empty() {
             return Verdict::not_applicable(REVISIONS.name, NO_TRAFFIC);
         }
         let changes = count(self.changes.by_revision.len() as u64, "change", "changes");
@@ -139,8 +157,13 @@ impl Checker for Revisions {
 #[derive(Default)]
 struct Watches {
     changes: Changes,
-    /// For each delivered event, its member, its batch, the revision before it, and its own one.
-    steps: Vec<(Name, Position, u64, u64)>,
+    steps: Vec<Step>,
+}
+
+/// A watch that had the revisions up to `last` has delivered `next`.
+struct Step {
+    last: u64,
+    next: Shown,
 }
 
 impl Checker for Watches {
@@ -152,8 +175,13 @@ impl Checker for Watches {
         self.changes.apply_event(event);
         if let Body::Watched(host, batch) = &event.body {
             let mut last = batch.after;
-            for change in &batch.changes {
-                self.steps.push((*host, event.position(), last, change.revision));
+            for &change in &batch.changes {
+                let next = Shown {
+                    change,
+                    host: *host,
+                    at: event.position(),
+                };
+                self.steps.push(Step { last, next });
                 last = change.revision;
             }
         }
@@ -164,20 +192,24 @@ impl Checker for Watches {
             return Verdict::not_applicable(WATCHES.name, NO_TRAFFIC);
         }
         let mut findings = Findings::default();
-        for &(host, at, last, next) in &self.steps {
-            let step = format!(
-                "The watch needed the revisions after {last}, and got {next} (#{}).",
-                at.index
-            );
+        for &Step { last, next } in &self.steps {
+            let Shown { host, at, .. } = next;
+            let next = next.change.revision;
+            let step = || {
+                sentence(
+                    at,
+                    host,
+                    format!("The watch needed the revisions after {last}, and got {next}"),
+                )
+            };
             if next <= last {
                 let title = format!("a watch on {host} went back from revision {last} to {next}");
-                findings.add(fact(Guarantee::Linearizable, title, vec![step], &[at], &[host]));
+                findings.add(tell(Guarantee::Linearizable, title, [step()]));
             } else if let Some((_, omitted)) = self.changes.by_revision.range(last + 1..next).next()
-                && self.changes.conflict.is_none()
+                && !self.changes.has_conflict
             {
-                let title = format!("a watch on {host} omitted {}", describe(omitted.0));
-                let story = vec![sentence(*omitted), step];
-                findings.add(fact(Guarantee::Linearizable, title, story, &[omitted.2, at], &[host]));
+                let title = format!("a watch on {host} omitted {}", omitted.describe());
+                findings.add(tell(Guarantee::Linearizable, title, [omitted.sentence(), step()]));
             }
         }
         let events = count(self.steps.len() as u64, "event", "events");

@@ -19,8 +19,8 @@ use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::turns::InvariantCheck;
 use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{
-    Body, Event, FaultKind, Guarantee, Header, HostRole, Name, Nanos, Promise, Severity, SmallMap, Verdict, deploy,
-    name, promise,
+    Body, Event, FaultKind, Guarantee, Header, HostRole, Name, Nanos, Promise, Severity, SmallMap, Verdict, name,
+    promise,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -467,17 +467,6 @@ impl State {
     pub fn unreliable_storage_reason(&self) -> Option<String> {
         let lost = self.storage_died || self.storage_starts > 1;
         lost.then(|| "the storage ended or restarted during the run, and lost its state".to_string())
-    }
-
-    /// Returns the verdict of the checker of `guarantee`, which compares epochs, if the election has no epochs. Returns
-    /// `None` if epochs are expected, because a built-in system or the user's plan promises the guarantee.
-    pub fn verdict_without_epochs(&self, guarantee: Guarantee) -> Option<Verdict> {
-        let plan = &self.header.plan;
-        let reigns = self.beliefs.reigns();
-        let is_assumed = plan.system == deploy::SYSTEM_NAME && !plan.deploy.promises.contains_key(&guarantee);
-        let is_optional = is_assumed || self.promise_for(guarantee).is_none();
-        (is_optional && !reigns.is_empty() && reigns.iter().all(|reign| reign.claim.epoch.is_none()))
-            .then(|| Verdict::not_applicable(guarantee.name(), "the election has no epochs"))
     }
 
     /// Creates the verdict of a checker that could not judge `guarantee`. The verdict is unknown if the system promises

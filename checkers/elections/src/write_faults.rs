@@ -8,8 +8,9 @@
 //!
 //! Caveat: an idempotent write is accepted twice without harm, so an accepted retry is only a hazard.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::facts::{Fact, fact};
+use crate::facts::Fact;
 use crate::state::State;
+use crate::story::{sentence, tell};
 use crate::table::Kind;
 use splitbrain_analysis::caught_writes::{Catch, CaughtWrites, SeenWrite};
 use splitbrain_core::event::Position;
@@ -141,49 +142,44 @@ fn accepted_late(own: &SeenWrite, rival: &SeenWrite, [held, released]: [Position
         Some((old, new)) => format!("with the token {} after the token {} of {successor}", old.0, new.0),
         None => format!("after a write of {successor}"),
     };
-    let story = vec![
-        format!("{host} sent {kind}, and the network held it (#{}).", held.index),
-        format!("The resource accepted a write of {successor} (#{}).", rival.at.index),
-        format!(
-            "After {}, the network delivered the write of {host} (#{}).",
-            released.time - held.time,
-            released.index
+    let duration = released.time - held.time;
+    let story = [
+        sentence(held, host, format!("{host} sent {kind}, and the network held it")),
+        sentence(
+            rival.at,
+            successor,
+            format!("The resource accepted a write of {successor}"),
         ),
-        format!("The resource accepted it (#{}).", own.at.index),
+        sentence(
+            released,
+            host,
+            format!("After {duration}, the network delivered the write of {host}"),
+        ),
+        sentence(own.at, host, "The resource accepted it".into()),
     ];
     let title = format!("the resource accepted a late {kind} of {host} {order}");
-    let evidence = [held, rival.at, released, own.at];
-    let found = fact(Guarantee::OrderedEffects, title, story, &evidence, &[host, successor]);
-    found
-        .of_kind(tokens.map_or(Kind::HeldWrite, |_| Kind::HeldToken))
-        .judge(state)
+    let kind = tokens.map_or(Kind::HeldWrite, |_| Kind::HeldToken);
+    tell(Guarantee::OrderedEffects, title, story).of_kind(kind).judge(state)
 }
 
 fn accepted_again(lost: &SeenWrite, retry: &SeenWrite) -> Fact {
     let job = lost.write.job.as_deref().unwrap_or_default();
     let kind = &lost.write.kind;
-    let story = vec![
-        format!(
-            "The resource accepted {kind} of {}, and the answer was lost (#{}).",
-            lost.host, lost.at.index
-        ),
-        format!(
-            "{} wrote the job again, and the resource accepted this too (#{}).",
-            retry.host, retry.at.index
-        ),
-        match retry.write.has_added() {
-            true => "The job was done twice.".to_string(),
-            false => "The job was done twice, unless this write is idempotent.".to_string(),
-        },
+    let first = format!("The resource accepted {kind} of {}, and the answer was lost", lost.host);
+    let second = format!("{} wrote the job again, and the resource accepted this too", retry.host);
+    let story = [
+        sentence(lost.at, lost.host, first),
+        sentence(retry.at, retry.host, second),
     ];
     let title = format!("after a lost answer, the resource accepted {kind} twice for the job '{job}'");
-    let evidence = [lost.at, retry.at];
-    let hosts = [lost.host, retry.host];
-    let found = fact(Guarantee::ExactlyOnce, title, story, &evidence, &hosts);
-    match retry.write.has_added() {
-        true => found,
-        false => found.of_kind(Kind::UnansweredRetry),
+    let mut found = tell(Guarantee::ExactlyOnce, title, story);
+    if !retry.write.has_added() {
+        found.kind = Kind::UnansweredRetry;
+        found
+            .explanation
+            .push("The job was done twice, unless this write is idempotent.".into());
     }
+    found
 }
 
 impl Checker for WriteFaults {

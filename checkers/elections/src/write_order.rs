@@ -8,16 +8,17 @@
 //!   successor. No election can prevent this, so it is a hazard. [`crate::work`] judges an old leader that goes on.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses::notice_time;
-use crate::facts::{Fact, fact};
-use crate::figures::{IN_WRITES, figure};
-use crate::findings::{Findings, count};
+use crate::facts::Fact;
+use crate::figures::{IN_WRITES, counts};
+use crate::findings::count;
+use crate::order::{Act, Order, Rule, Terms};
 use crate::state::State;
+use crate::story::{sentence, tell};
 use crate::table::Kind;
 use splitbrain_core::event::Position;
 use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Token, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::OrderedEffects.name(),
@@ -35,7 +36,6 @@ type Resource = (Option<String>, usize, Option<Name>, Option<String>);
 #[derive(Default)]
 struct WriteOrder {
     accepted: BTreeMap<Resource, Vec<Write>>,
-    kinds: BTreeSet<Rc<str>>,
     outcomes: BTreeMap<WriteOutcome, u64>,
     /// The elections of each key. A run without keys has the key `""`.
     elections: BTreeMap<String, Vec<(Name, Nanos)>>,
@@ -47,72 +47,23 @@ struct Write {
     sent: Nanos,
     ended: Nanos,
     token: Option<Token>,
-    kind: Rc<str>,
+    kind: String,
 }
 
-impl Write {
-    /// Returns the number of `writes` that precede this one. They must be in the order of their answers.
-    fn predecessors(&self, writes: &[Write]) -> usize {
-        writes.partition_point(|other| other.ended < self.sent)
-    }
-
-    fn action(&self) -> String {
-        let token = self.token.map(|token| format!(" with the token {}", token.0));
-        format!("ran {}{}", self.kind, token.unwrap_or_default())
-    }
-}
-
-fn describe(title: String, writes: &[&Write]) -> Fact {
-    let tell = |write: &&Write| {
-        format!(
-            "{} {}, and it was accepted (#{}).",
-            write.host,
-            write.action(),
-            write.at.index
-        )
-    };
-    let (evidence, hosts): (Vec<_>, Vec<_>) = writes.iter().map(|write| (write.at, write.host)).unzip();
-    let story = writes.iter().map(tell).collect();
-    fact(Guarantee::OrderedEffects, title, story, &evidence, &hosts)
-}
-
-/// Returns one anomaly for the first write with each pair of a lower and a higher token, and for each shared token.
-/// Adds the number of these pairs to `decreases`.
-fn wrong_tokens(writes: &[Write], decreases: &mut u64) -> Vec<Fact> {
-    // For each write, the last one with the highest token up to it.
-    let mut highest = Vec::<&Write>::with_capacity(writes.len());
-    let mut owners = BTreeMap::new();
-    let mut seen = BTreeSet::new();
-    let mut found = Vec::new();
+/// The scale is the time. `writes` must be in the order of their answers.
+fn token_order(writes: &[Write]) -> Order {
+    let mut order = Order::new(Rule::Fence);
     for write in writes {
-        highest.push(
-            highest
-                .last()
-                .copied()
-                .filter(|earlier| earlier.token > write.token)
-                .unwrap_or(write),
-        );
-        let (Some(token), host) = (write.token, write.host) else {
-            continue;
-        };
-        let before = highest[..write.predecessors(&writes[..highest.len()])].last().copied();
-        let owner = owners.insert(token, write).filter(|owner| owner.host != host);
-        if let Some((before, high)) =
-            before.and_then(|earlier| Some((earlier, earlier.token.filter(|high| *high > token)?)))
-        {
-            if seen.insert((token, high)) {
-                *decreases += 1;
-                let action = write.action();
-                let other = before.host;
-                let title = format!("{host} {action} after the token {high} of {other}, and it was accepted");
-                found.push(describe(title, &[before, write]));
-            }
-        } else if let Some(owner) = owner.filter(|_| seen.insert((token, token))) {
-            let title = format!("{} and {host} both {}", owner.host, write.action());
-            found.push(describe(title, &[owner, write]));
+        if let Some(token) = write.token {
+            order.add(Act::new(write.host, token.0, write.at).between(write.sent.0, write.ended.0));
         }
     }
-    found
+    order
+}
+
+fn deed(act: &Act, writes: &[Write]) -> String {
+    let kind = &writes[writes.partition_point(|write| write.ended.0 < act.end)].kind;
+    format!("ran {kind} with the token {}", act.number)
 }
 
 /// Returns one fact for the first late write of each pair of hosts.
@@ -125,7 +76,7 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
     let mut found = Vec::new();
     for (n, write) in writes.iter().enumerate().filter(|(_, write)| write.token.is_none()) {
         let pair = |other: &Write| (write.host.min(other.host), write.host.max(other.host));
-        let before = writes[..write.predecessors(writes)].last();
+        let before = writes[..writes.partition_point(|other| other.ended < write.sent)].last();
         let Some(before) = before.filter(|earlier| earlier.host != write.host && !seen.contains(&pair(earlier))) else {
             continue;
         };
@@ -146,11 +97,15 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
             .take_while(|later| later.ended <= write.ended + notice_time(state));
         let goes_on = |later: &Write| later.host == write.host && later.sent > after.at.time;
         if old.is_some() && old < new && seen.insert(pair(before)) && !soon.any(goes_on) {
-            let host = write.host;
-            let action = write.action();
-            let other = before.host;
-            let title = format!("{host} {action} after {other} had taken over, and no fence refused it");
-            found.push(describe(title, &[before, write, after]).of_kind(Kind::LateWrite));
+            let Write { host, kind, .. } = write;
+            let title = format!(
+                "{host} ran {kind} after {} had taken over, and no fence refused it",
+                before.host
+            );
+            let story = [before, write, after].map(|Write { host, kind, at, .. }| {
+                sentence(*at, *host, format!("{host} ran {kind}, and it was accepted"))
+            });
+            found.push(tell(Guarantee::OrderedEffects, title, story).of_kind(Kind::LateWrite));
         }
     }
     found
@@ -171,9 +126,6 @@ impl Checker for WriteOrder {
         let total = self.outcomes.entry(write.outcome).or_default();
         *total = total.saturating_add(write.count());
         if write.is_work() || (write.is_accepted() && write.token.is_some()) {
-            let kind = self.kinds.get(write.kind.as_str()).cloned();
-            let kind = kind.unwrap_or_else(|| write.kind.as_str().into());
-            self.kinds.insert(kind.clone());
             let resource = (write.key.clone(), write.pattern, write.to, write.database.clone());
             self.accepted.entry(resource).or_default().push(Write {
                 host,
@@ -181,26 +133,32 @@ impl Checker for WriteOrder {
                 sent: write.sent,
                 ended: write.ended,
                 token: write.token,
-                kind,
+                kind: write.kind.clone(),
             });
         }
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let mut findings = Findings::default();
+        let mut anomalies = Vec::new();
         let mut decreases = 0;
         for ((key, ..), writes) in &mut self.accepted {
             writes.sort_by_key(|write| write.ended);
             let led = key.as_deref().filter(|_| state.shape.is_keyed()).unwrap_or_default();
             let elections = self.elections.get(led).map(Vec::as_slice).unwrap_or_default();
-            for mut found in wrong_tokens(writes, &mut decreases)
-                .into_iter()
-                .chain(late_writes(writes, elections, state))
-            {
+            let order = token_order(writes);
+            decreases += order.conflicts.iter().filter(|conflict| conflict.is_fall()).count() as u64;
+            let terms = Terms {
+                guarantee: Guarantee::OrderedEffects,
+                noun: "token",
+                deed: |act: &Act| deed(act, writes),
+            };
+            let wrong = order.judge(state, |conflict| terms.fact(conflict));
+            let late = late_writes(writes, elections, state).into_iter();
+            for mut found in wrong.into_iter().chain(late.map(|late| late.judge(state))) {
                 if let Some(key) = key {
                     found.title = format!("key {key}: {}", found.title);
                 }
-                findings.add(found);
+                anomalies.push(found);
             }
         }
         let [accepted, refused, unanswered] = [WriteOutcome::Ok, WriteOutcome::Fail, WriteOutcome::Info]
@@ -209,13 +167,10 @@ impl Checker for WriteOrder {
             "{} accepted, {refused} refused and {unanswered} not decided",
             count(accepted, "write was", "writes were")
         );
-        let mut verdict = findings.verdict(CHECKER.name, state, summary);
-        verdict.measurements = vec![
-            figure("accepted requests", accepted as f64, ""),
-            figure("refused requests", refused as f64, ""),
-        ];
+        let mut verdict = Verdict::new(CHECKER.name, summary, anomalies);
+        verdict.measurements = counts(&[("accepted requests", accepted), ("refused requests", refused)]);
         if self.accepted.values().flatten().any(|write| write.token.is_some()) {
-            verdict.measurements.push(figure(IN_WRITES, decreases as f64, ""));
+            verdict.measurements.extend(counts(&[(IN_WRITES, decreases)]));
         }
         verdict
     }

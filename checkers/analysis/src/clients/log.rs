@@ -254,6 +254,12 @@ impl ClientLog {
             .filter(move |read| read.error.is_some() && has_worked(read))
     }
 
+    /// Describes the first of the [`ClientLog::failed_reads`].
+    pub fn read_failure(&self) -> Option<String> {
+        let read = self.failed_reads().next()?;
+        Some(format!("the read of {} failed: {}", read.name(), read.error.as_ref()?))
+    }
+
     /// Returns `true` if all addresses were read, and have the same values.
     pub fn contents_agree(&self) -> bool {
         let first = self.contents().next();

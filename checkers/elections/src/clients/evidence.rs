@@ -1,6 +1,6 @@
 //! Checks that the clients have reached the database, so that the other verdicts rest on real operations.
 use crate::checker::{AtEnd, CheckerInfo};
-use crate::figures::figure;
+use crate::figures::counts;
 use crate::state::State;
 use splitbrain_analysis::clients::{ClientLog, Operation};
 use splitbrain_core::clients::OperationGroup;
@@ -89,11 +89,10 @@ fn judge(state: &State) -> Verdict {
     let unknown = of_kind(true)
         .filter(|operation| operation.outcome == Kind::Info)
         .count();
-    let figures = [
-        ("acknowledged writes", writes),
-        ("writes with an unknown outcome", unknown),
-        ("successful reads", reads),
-    ];
-    verdict.measurements = figures.map(|(name, n)| figure(name, n as f64, "")).into();
+    verdict.measurements = counts(&[
+        ("acknowledged writes", writes as u64),
+        ("writes with an unknown outcome", unknown as u64),
+        ("successful reads", reads as u64),
+    ]);
     verdict
 }

@@ -1,10 +1,10 @@
 //! Checks the values that reads return: each one must stem from a write, and all replicas must have the same ones.
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses;
-use crate::facts::fact;
 use crate::findings::{Findings, count};
 use crate::state::State;
-use splitbrain_analysis::clients::{ClientLog, Contents, Origin};
+use crate::story::{sentence, server_name, tell};
+use splitbrain_analysis::clients::{ClientLog, Contents, Origin, Source};
 use splitbrain_core::clients::OperationKind;
 use splitbrain_core::event::Position;
 use splitbrain_core::{Anomaly, Guarantee, Kind, Name, Verdict};
@@ -31,11 +31,7 @@ type Observations = BTreeMap<u64, (Option<Name>, Position)>;
 
 /// Returns the values that nobody wrote, and those whose write was rejected.
 fn unexplained_values(log: &ClientLog) -> [Observations; 2] {
-    let is_judged = |begin| log.judged_from.is_some_and(|from| begin > from);
-    let gets = log
-        .operations
-        .iter()
-        .filter(|operation| operation.kind == OperationKind::Get && operation.value > 0 && is_judged(operation.begin));
+    let gets = log.successes(OperationKind::Get).filter(|get| get.value > 0);
     let of_register = gets.map(|get| {
         (
             OperationKind::Set,
@@ -64,24 +60,29 @@ fn unexplained_values(log: &ClientLog) -> [Observations; 2] {
 
 fn describe(state: &State, observations: &Observations, what: &str) -> Option<Anomaly> {
     let (value, (server, event)) = observations.first_key_value()?;
-    let name = server.map_or("The database".into(), |server| server.to_string());
-    let mut story = vec![format!("{name} returned {value} (#{}).", event.index)];
-    let mut evidence = vec![*event];
-    if let Origin::Reported(write) = state.clients.origin(*value) {
-        let source = state.clients.source(write);
-        story.extend(
-            source
-                .error
-                .iter()
-                .map(|error| format!("Its write had failed with '{error}' (#{}).", source.event.index)),
-        );
-        evidence.push(source.event);
+    let mut story = vec![sentence(
+        *event,
+        *server,
+        format!("{} returned {value}", server_name(*server)),
+    )];
+    if let Origin::Reported(write) = state.clients.origin(*value)
+        && let Source {
+            error: Some(error),
+            event,
+            ..
+        } = state.clients.source(write)
+    {
+        story.push(sentence(
+            *event,
+            None,
+            format!("The write of {value} failed with '{error}'"),
+        ));
     }
     let title = format!(
         "reads returned {} {what}",
         count(observations.len() as u64, "value", "values")
     );
-    Some(fact(GUARANTEE, title, story, &evidence, server.as_slice()).judge(state))
+    Some(tell(GUARANTEE, title, story).judge(state))
 }
 
 fn judge_values(state: &State) -> Verdict {
@@ -138,18 +139,14 @@ fn judge_replicas(state: &State) -> Verdict {
                 "{own} lacks {} of {other}, and has {extra} others",
                 count(missing, "value", "values")
             );
-            let story = format!(
-                "Both had not changed for {recovery} (#{}, #{}).",
-                read.event.index, reference.event.index
-            );
-            let hosts: Vec<_> = read.server.into_iter().chain(reference.server).collect();
-            let mut found = fact(
-                Guarantee::ReplicaAgreement,
-                title,
-                vec![story],
-                &[read.event, reference.event],
-                &hosts,
-            );
+            let story = [read, reference].map(|read| {
+                sentence(
+                    read.event,
+                    read.server,
+                    format!("{} had not changed for {}", read.name(), read.unchanged_for()),
+                )
+            });
+            let mut found = tell(Guarantee::ReplicaAgreement, title, story);
             // The difference began before the reads, so the faults of the last recovery can explain it.
             found.from = found.from - read.unchanged_for() - excuses::notice_time(state);
             findings.add(found);
@@ -157,12 +154,8 @@ fn judge_replicas(state: &State) -> Verdict {
     }
     if !findings.is_empty() {
         return findings.verdict(REPLICAS.name, state, "the servers have different values".into());
-    } else if let Some(read) = log.failed_reads().next() {
-        return unknown(&format!(
-            "the read of {} failed: {}",
-            read.name(),
-            read.error.as_deref().unwrap_or_default()
-        ));
+    } else if let Some(why) = log.read_failure() {
+        return unknown(&why);
     } else if is_changing {
         return unknown("the servers have different values, which were still changing");
     }

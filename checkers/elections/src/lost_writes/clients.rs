@@ -1,38 +1,42 @@
 //! Finds the lost writes of clients, and the servers that have accepted writes that exclude each other.
 //!
-//! A write is *lost* if a server that accepts writes lacks it at the end, and the contents of this server have stopped
-//! changing. A replica that only lags therefore proves no loss.
-use super::evidence::{Evidence, Lost};
-use crate::facts::fact;
+//! A write to the set is *lost* if a server that accepts writes lacks it at the end, and the contents of this server
+//! have stopped changing. A replica that only lags therefore proves no loss. A write to the register is lost if a read
+//! shows this after a restart of the only server.
+
+use super::evidence::{Evidence, Loss, Write};
 use crate::figures::figure;
 use crate::findings::count;
 use crate::state::State;
+use crate::story::{sentence, server_name};
 use crate::table;
-use splitbrain_analysis::clients::{ClientFigures, Loss, Operation};
-use splitbrain_core::{Guarantee, Name, Verdict};
+use splitbrain_analysis::clients::{self, ClientFigures, ClientLog, Operation, RegisterDoubt, RegisterLoss};
+use splitbrain_core::clients::OperationKind::{Add, Get, Set};
+use splitbrain_core::{Guarantee, Verdict};
 use std::collections::BTreeSet;
 
 const EXCLUSION: &str = Guarantee::Exclusion.name();
+const REMEDY: &str = "add write and read to the plan, because a set shows each lost write";
 
-/// Explains why the run cannot tell which writes are lost.
-fn obstacle(state: &State) -> String {
-    let log = &state.clients;
-    if let Some(defect) = &log.defect {
-        defect.clone()
-    } else if let Some(loss) = log.losses().first() {
+fn writes<'a>(log: &ClientLog, operations: impl IntoIterator<Item = &'a Operation>) -> Vec<Write> {
+    let convert = |operation: &Operation| Write {
+        value: operation.value,
+        server: log.source(operation).server,
+        time: operation.end,
+        event: log.source(operation).event,
+    };
+    operations.into_iter().map(convert).collect()
+}
+
+/// Explains why the set cannot tell which writes are lost.
+fn obstacle(log: &ClientLog) -> String {
+    if let Some(loss) = log.losses().first() {
+        let server = loss.read.name();
         format!(
-            "{} lacks acknowledged writes, but its contents were still changing: increase the option recovery",
-            loss.read.name()
+            "{server} lacks acknowledged writes, but its contents were still changing: increase the option recovery"
         )
     } else {
-        let failed = log.failed_reads().next();
-        let failed = failed.map(|read| {
-            format!(
-                "; the read of {} failed: {}",
-                read.name(),
-                read.error.as_deref().unwrap_or("")
-            )
-        });
+        let failed = log.read_failure().map(|why| format!("; {why}"));
         format!(
             "no server that accepts writes was read at the end{}",
             failed.unwrap_or_default()
@@ -41,112 +45,116 @@ fn obstacle(state: &State) -> String {
 }
 
 /// Returns a write that another server acknowledged between two writes of `loss`, and that has survived them.
-fn rival<'a>(state: &'a State, loss: &Loss) -> Option<(Name, &'a Operation)> {
+fn rival(log: &ClientLog, loss: &clients::Loss) -> Option<Write> {
     let own = loss.server?;
-    let first_end = loss.writes[0].end;
     let last_begin = loss.writes.iter().map(|write| write.begin).max()?;
-    let between = state
-        .clients
-        .additions()
-        .filter(|write| write.begin > first_end && write.end < last_begin);
-    let survivors = between.filter(|write| loss.read.contains(write.value));
-    let by_others = survivors.filter_map(|write| {
-        Some((
-            state.clients.source(write).server.filter(|server| *server != own)?,
-            write,
-        ))
+    let rivals = log.additions().filter(|write| {
+        let is_between = write.begin > loss.writes[0].end && write.end < last_begin;
+        is_between && loss.read.contains(write.value) && log.source(write).server.is_some_and(|server| server != own)
     });
-    by_others.min_by_key(|(_, write)| write.end)
+    writes(log, rivals.min_by_key(|write| write.end)).pop()
 }
 
-fn describe(state: &State, loss: &Loss, guarantee: Guarantee, title: String) -> Lost {
-    let (from, to) = loss.period();
-    let log = &state.clients;
-    let [first, last] = [0, loss.writes.len() - 1].map(|n| loss.writes[n]);
-    let told = |write: &Operation| {
-        let source = log.source(write);
-        format!(
-            "{}, from a client on {} (#{})",
-            write.value, source.host, source.event.index
-        )
+fn of_set(log: &ClientLog, loss: &clients::Loss) -> Loss {
+    let name = loss.read.name();
+    let duration = loss.read.unchanged_for();
+    let text = format!("At the end, {name} accepted writes, and had lacked the lost ones for {duration}");
+    let mut proof = vec![sentence(loss.read.event, loss.read.server, text)];
+    proof.extend(rival(log, loss).map(|write| write.sentence("which survived")));
+    Loss {
+        writes: writes(log, loss.writes.iter().copied()),
+        place: format!("on {name}"),
+        proof,
+        allowance: None,
+    }
+}
+
+fn of_register(
+    log: &ClientLog,
+    RegisterLoss {
+        server,
+        writes: lost,
+        read,
+    }: &RegisterLoss,
+) -> Loss {
+    let found = match read.value {
+        0 => "found the register empty".to_string(),
+        value => format!("returned the older value {value}"),
     };
-    let mut story = vec![format!("The first lost write was {}.", told(first))];
-    story.extend((first != last).then(|| format!("The last lost write was {}.", told(last))));
-    let mut evidence = vec![log.source(first).event, log.source(last).event, loss.read.event];
-    let mut hosts: Vec<_> = loss.server.into_iter().chain(loss.read.server).collect();
-    if let Some((server, write)) = rival(state, loss) {
-        story.push(format!(
-            "Meanwhile, {server} acknowledged a write that survived: {}.",
-            told(write)
-        ));
-        evidence.push(log.source(write).event);
-        hosts.push(server);
+    let text = format!("After a restart of the only server {server}, a read {found}");
+    Loss {
+        writes: writes(log, lost.iter().copied()),
+        place: "in its restart".into(),
+        proof: vec![sentence(log.source(read).event, *server, text)],
+        allowance: None,
     }
-    story.push(format!(
-        "At the end, {} accepted writes, and had lacked the lost ones for {} (#{}).",
-        loss.read.name(),
-        loss.read.unchanged_for(),
-        loss.read.event.index
-    ));
-    Lost {
-        fact: fact(guarantee, title, story, &evidence, &hosts).lasting(from, to),
-        server: loss.server,
-        suspects: hosts,
-        acknowledged: loss.writes.iter().map(|write| write.end).collect(),
-    }
+}
+
+fn explain(doubt: RegisterDoubt, log: &ClientLog) -> String {
+    let (operation, deed) = match doubt {
+        RegisterDoubt::Unread => {
+            return "no read of the register succeeded after the last fault, so its data may be lost".into();
+        }
+        RegisterDoubt::BlindWrite(write) => (write, "replaced a value that it had not read, which can hide a loss"),
+        RegisterDoubt::OldValue(read) => (
+            read,
+            "read an old value and replaced it, so the newer one was lost or late",
+        ),
+    };
+    let source = log.source(operation);
+    format!(
+        "after a fault, a client on {} (#{}) {deed}: {REMEDY}",
+        source.host, source.event.index
+    )
 }
 
 /// The error says why the run cannot tell which writes are lost.
 pub(super) fn evidence(state: &State) -> Result<Evidence, String> {
-    let log = &state.clients;
-    let losses = log.proven_losses(&state.header).ok_or_else(|| obstacle(state))?;
-    let figures = ClientFigures::new(&state.header, log, &state.fault_log).faults;
-    let bound = state
-        .header
-        .plan
-        .deploy
-        .client
-        .as_ref()
-        .and_then(|client| client.max_loss);
-    let group = |loss: &Loss| {
-        let server = loss.server.map_or("the database".into(), |server| server.to_string());
-        let (from, to) = loss.period();
-        let writes = count(loss.writes.len() as u64, "write", "writes");
-        let title = format!("{writes} that {server} acknowledged within {} got lost", to - from);
-        let fault = loss.fault(&state.fault_log);
-        let of_fault = figures.iter().find(|figures| figures.fault == fault && fault.is_some());
-        let mut lost = describe(state, loss, Guarantee::DurableWrites, title);
-        if let Some(bound) = bound.filter(|bound| of_fault.is_some_and(|figures| figures.lost_span <= *bound)) {
-            lost.fact.kind = table::Kind::AllowedLoss;
-            lost.fact.title += &format!("; max-loss allows {bound}");
+    let State {
+        header,
+        clients: log,
+        fault_log,
+        ..
+    } = state;
+    if let Some(defect) = &log.defect {
+        return Err(defect.clone());
+    }
+    let faults = ClientFigures::new(header, log, fault_log).faults;
+    let span = faults.iter().map(|fault| fault.lost_span).max().unwrap_or_default();
+    let figures = vec![figure("lost span max", span.as_secs_f64(), "s")];
+    if !header.plan.clients_use_set() {
+        // A wrong template finds no value, which would look like a loss.
+        if log.successes(Get).all(|read| read.value == 0) {
+            return Err("no read returned a written value".into());
         }
-        lost
+        let losses = log
+            .register_losses(header, fault_log)
+            .map_err(|doubt| explain(doubt, log))?;
+        return Ok(Evidence {
+            acknowledged: writes(log, log.successes(Set)),
+            losses: losses.iter().map(|loss| of_register(log, loss)).collect(),
+            holders: "the reads after the faults agree with".into(),
+            figures,
+        });
+    }
+    let max_loss = header.plan.deploy.client.as_ref().and_then(|client| client.max_loss);
+    let allowance = |loss: &clients::Loss| {
+        let id = loss.fault(fault_log)?;
+        let of_fault = faults.iter().find(|figures| figures.fault == Some(id))?;
+        max_loss.filter(|bound| of_fault.lost_span <= *bound)
     };
-    let acknowledged: Vec<_> = log.additions().map(|addition| addition.end).collect();
-    let lost_count = losses.iter().flat_map(|loss| &loss.writes).count();
-    let all = count(acknowledged.len() as u64, "acknowledged write", "acknowledged writes");
-    let holders: BTreeSet<_> = log
-        .contents()
-        .filter(|read| read.is_writable)
-        .map(|read| read.name())
-        .collect();
-    let span = figures
-        .iter()
-        .map(|figures| figures.lost_span)
-        .max()
-        .unwrap_or_default();
+    let losses = log.proven_losses(header).ok_or_else(|| obstacle(log))?;
+    let losses = losses.iter().map(|loss| Loss {
+        allowance: allowance(loss),
+        ..of_set(log, loss)
+    });
+    let writable = log.contents().filter(|read| read.is_writable);
+    let holders = Vec::from_iter(writable.map(|read| read.name()).collect::<BTreeSet<_>>());
     Ok(Evidence {
-        acknowledged,
-        lost_count,
-        groups: losses.iter().map(group).collect(),
-        summary: match lost_count {
-            0 => format!(
-                "each of the {all} is on {}",
-                holders.into_iter().collect::<Vec<_>>().join(", ")
-            ),
-            _ => format!("{lost_count} of {all} were lost"),
-        },
-        figures: vec![figure("lost span max", span.as_secs_f64(), "s")],
+        acknowledged: writes(log, log.successes(Add)),
+        losses: losses.collect(),
+        holders: format!("the last read of {} has", holders.join(", ")),
+        figures,
     })
 }
 
@@ -166,20 +174,18 @@ pub(crate) fn judge_exclusion(state: &State) -> Verdict {
     if !log.additions().any(|write| log.source(write).server.is_some()) {
         return Verdict::not_applicable(EXCLUSION, "the clients cannot tell which server answers");
     }
-    let anomalies: Vec<_> = losses
-        .iter()
-        .filter_map(|loss| {
-            let loser = loss.server?;
-            let (winner, _) = rival(state, loss)?;
-            let title = format!(
-                "{loser} and {winner} both acknowledged writes, and {} lacks those of {loser}",
-                loss.read.name()
-            );
-            let mut lost = describe(state, loss, Guarantee::Exclusion, title);
-            lost.fact.kind = table::Kind::RivalWrites;
-            Some(lost.judge(state))
-        })
-        .collect();
+    let judge = |loss: &clients::Loss| {
+        let loser = loss.server?;
+        let winner = server_name(rival(log, loss)?.server);
+        let lost = of_set(log, loss);
+        let mut found = lost.fact(Guarantee::Exclusion).of_kind(table::Kind::RivalWrites);
+        found.title = format!(
+            "{loser} and {winner} both acknowledged writes, and {} lacks those of {loser}",
+            loss.read.name()
+        );
+        Some(lost.judge(found, state))
+    };
+    let anomalies: Vec<_> = losses.iter().filter_map(judge).collect();
     let summary = match anomalies.len() {
         0 => "no server lost writes while another one acknowledged writes".to_string(),
         n => format!(

@@ -2,32 +2,24 @@
 //!
 //! The workload inserts unique rows on every host. In the final phase, each host scans all its rows. The final leader's
 //! scan must contain every row that was acknowledged before the scan began. A missing row is *lost*. A lost row has
-//! *diverged* if another host still has it. If several hosts lead at the end, each of them must have all rows. The rows
-//! that one host acknowledged and one leader lacks are reported as one anomaly.
+//! *diverged* if another host still has it. If several hosts lead at the end, each of them must have all rows.
 //!
 //! The verdict is unknown if no host led at the end, or if a leader did not report its rows.
-use super::evidence::{Evidence, Lost};
-use crate::facts::{Fact, fact};
-use crate::figures::figure;
-use crate::findings::count;
+
+use super::evidence::{Evidence, Loss, Write};
+use crate::figures::counts;
 use crate::state::State;
+use crate::story::sentence;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::Position;
-use splitbrain_core::{Body, Event, Guarantee, Kind, Name, SmallMap, name};
+use splitbrain_core::{Body, Event, Kind, Name, SmallMap, name};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
 pub(super) struct Scans {
-    acknowledged: Vec<Row>,
-    pending_scans: SmallMap<Name, Scan>,
-    scans: SmallMap<Name, Scan>,
-}
-
-#[derive(Clone, Copy)]
-struct Row {
-    host: Name,
-    value: u64,
-    acknowledged: Position,
+    acknowledged: Vec<Write>,
+    pending: SmallMap<Name, Scan>,
+    completed: SmallMap<Name, Scan>,
 }
 
 struct Scan {
@@ -42,157 +34,116 @@ fn final_leaders(state: &State) -> Vec<Name> {
         .iter()
         .filter(|belief| belief.leadership_claim().is_some());
     let leaders: Vec<_> = claims.map(|belief| belief.host).collect();
-    match state.final_agreement() {
-        Agreement::Agreed(..) => leaders,
-        _ if leaders.len() > 1 => leaders,
-        _ => Vec::new(),
+    let is_agreed = matches!(state.final_agreement(), Agreement::Agreed(..));
+    if is_agreed || leaders.len() > 1 {
+        leaders
+    } else {
+        Vec::new()
     }
 }
 
 impl Scans {
-    /// Returns the rows that were acknowledged before the scan of `leader`, and that this scan lacks.
-    fn lost_by(&self, leader: Name) -> Option<Vec<Row>> {
-        let scan = self.scans.get(&leader)?;
-        let is_lost = |row: &Row| row.acknowledged < scan.invoked && !scan.values.contains(&row.value);
-        Some(self.acknowledged.iter().copied().filter(is_lost).collect())
-    }
-
     pub fn apply_event(&mut self, event: &Event) {
+        let at = event.position();
         match (&event.body, event.kind) {
-            (&Body::Insert { host, value }, Kind::Ok) => self.acknowledged.push(Row {
-                host,
+            (&Body::Insert { host, value }, Kind::Ok) => self.acknowledged.push(Write {
                 value,
-                acknowledged: event.position(),
+                server: Some(host),
+                time: at.time,
+                event: at,
             }),
             (Body::Scan { host }, Kind::Invoke) => {
-                self.pending_scans.insert(
-                    *host,
-                    Scan {
-                        invoked: event.position(),
-                        values: BTreeSet::new(),
-                    },
-                );
+                let values = BTreeSet::new();
+                self.pending.insert(*host, Scan { invoked: at, values });
             }
             (Body::Rows { host, values }, _) => {
-                if let Some(scan) = self.pending_scans.get_mut(host) {
+                if let Some(scan) = self.pending.get_mut(host) {
                     scan.values.extend(values);
                 }
             }
             (Body::Scan { host }, Kind::Ok) => {
-                if let Some(scan) = self.pending_scans.remove(host) {
-                    self.scans.insert(*host, scan);
+                if let Some(scan) = self.pending.remove(host) {
+                    self.completed.insert(*host, scan);
                 }
             }
             _ => {}
         }
     }
 
+    /// Returns the rows that were acknowledged before the scans of `leaders`, and that all of these scans lack.
+    fn lost_by(&self, leaders: &[Name]) -> Vec<Write> {
+        let lacks = |row: &Write, leader| {
+            let scan = self.completed.get(leader);
+            scan.is_some_and(|scan| row.event < scan.invoked && !scan.values.contains(&row.value))
+        };
+        let rows = self.acknowledged.iter().copied();
+        rows.filter(|row| leaders.iter().all(|leader| lacks(row, leader)))
+            .collect()
+    }
+
     /// The error says why the run cannot tell which rows are lost.
-    pub fn evidence(&mut self, state: &State) -> Result<Evidence, String> {
-        let mut leaders = final_leaders(state);
-        // With keys, each leader may have only the rows of its own keys.
-        if state.shape.is_keyed() && leaders.iter().all(|leader| self.scans.contains_key(leader)) {
-            for other in leaders.split_off(leaders.len().min(1)) {
-                let values = self.scans[&other].values.clone();
-                if let Some(scan) = self.scans.get_mut(&leaders[0]) {
-                    scan.values.extend(values);
-                }
+    pub fn evidence(&self, state: &State) -> Result<Evidence, String> {
+        let leaders = final_leaders(state);
+        // With keys, each leader may have only the rows of its own keys, so their scans count together.
+        let groups = leaders.chunk_by(|_, _| state.shape.is_keyed());
+        let group_count = groups.clone().count();
+        let mut losses = Vec::new();
+        let mut figures = Vec::new();
+        let mut losers = 0;
+        for group in groups {
+            let names = name::format_list(group.iter().copied());
+            let mut rows = self.lost_by(group);
+            losers += usize::from(!rows.is_empty());
+            if group_count > 1 && self.completed.contains_key(&group[0]) {
+                figures.extend(counts(&[(&format!("lost rows ({names})"), rows.len() as u64)]));
             }
-        } else if state.shape.is_keyed() {
-            return Err("a final leader did not report its rows".into());
+            let proof = |leader: &Name| {
+                let text = format!("The scan of the final leader {leader} did not return these rows");
+                sentence(self.completed[leader].invoked, *leader, text)
+            };
+            rows.sort_by_key(|row| row.server);
+            losses.extend(rows.chunk_by(|a, b| a.server == b.server).map(|own| Loss {
+                writes: own.to_vec(),
+                place: format!("on the final leader {names}"),
+                proof: group.iter().map(proof).collect(),
+                allowance: None,
+            }));
         }
-        let losses: Vec<_> = leaders
-            .iter()
-            .filter_map(|leader| Some((*leader, self.lost_by(*leader)?)))
-            .collect();
-        let lost: BTreeSet<_> = losses.iter().flat_map(|(_, rows)| rows).map(|row| row.value).collect();
         // With a wrong pattern, a replica that lags behind can look like a leader.
-        let may_be_one_leader = state.step_downs.is_missing && leaders.len() > 1;
-        let losers = losses.iter().filter(|(_, rows)| !rows.is_empty()).count();
-        if leaders.is_empty() || (may_be_one_leader && losers < leaders.len()) {
+        if leaders.is_empty() || (state.step_downs.is_missing && group_count > 1 && losers < group_count) {
             return Err("the hosts did not agree on a final leader".into());
         }
-        if let Some(silent) = leaders
-            .iter()
-            .find(|leader| lost.is_empty() && !self.scans.contains_key(leader))
-        {
+        if let (0, Some(silent)) = (
+            losers,
+            leaders.iter().find(|leader| !self.completed.contains_key(leader)),
+        ) {
             return Err(format!("the final leader {silent} did not report its rows"));
         }
-        let last_scan = losses.iter().map(|(leader, _)| self.scans[leader].invoked).max();
-        self.acknowledged.retain(|row| Some(row.acknowledged) < last_scan);
-        let is_elsewhere = |value: &&u64| self.scans.values().any(|scan| scan.values.contains(value));
-        let total = self.acknowledged.len();
-        let diverged = lost.iter().filter(is_elsewhere).count();
-        let rows = count(total as u64, "acknowledged row", "acknowledged rows");
+        let lost = losses.iter().flat_map(|loss| &loss.writes).map(|row| row.value);
+        let diverged = lost.filter(|value| self.completed.values().any(|scan| scan.values.contains(value)));
+        figures.splice(
+            ..0,
+            counts(&[("diverged rows", BTreeSet::from_iter(diverged).len() as u64)]),
+        );
+        let last_scan = leaders
+            .iter()
+            .filter_map(|leader| self.completed.get(leader))
+            .map(|scan| scan.invoked)
+            .max();
         let names = name::format_list(leaders.iter().copied());
-        let summary = match (lost.len(), leaders.len()) {
-            (0, 1) => format!("the final leader {names} has all of the {rows}"),
-            (0, _) => format!("the final leaders {names} have all of the {rows}"),
-            (n, 1) => format!("{n} of {rows} were lost, and {diverged} of them remained on another host"),
-            _ => {
-                let each = losses
-                    .iter()
-                    .map(|(leader, rows)| format!("{leader} lacks {}", rows.len()));
-                format!(
-                    "{names} lead at the end: of {rows}, {}",
-                    each.collect::<Vec<_>>().join(", and ")
-                )
-            }
-        };
-        let mut groups = Vec::new();
-        for (leader, rows) in &losses {
-            for writer in rows.iter().map(|row| row.host).collect::<BTreeSet<_>>() {
-                let own: Vec<_> = rows.iter().copied().filter(|row| row.host == writer).collect();
-                groups.push(Lost {
-                    fact: describe(&own, *leader, leaders.len() > 1, self.scans[leader].invoked),
-                    server: Some(writer),
-                    suspects: vec![writer],
-                    acknowledged: own.iter().map(|row| row.acknowledged.time).collect(),
-                });
-            }
-        }
-        let mut figures = vec![figure("diverged rows", diverged as f64, "")];
-        if leaders.len() > 1 {
-            let own =
-                |(leader, rows): &(Name, Vec<Row>)| figure(&format!("lost rows ({leader})"), rows.len() as f64, "");
-            figures.extend(losses.iter().map(own));
-        }
         Ok(Evidence {
-            acknowledged: self.acknowledged.iter().map(|row| row.acknowledged.time).collect(),
-            lost_count: lost.len(),
-            groups,
-            summary,
+            acknowledged: self
+                .acknowledged
+                .iter()
+                .copied()
+                .filter(|row| Some(row.event) < last_scan)
+                .collect(),
+            losses,
+            holders: match leaders.len() {
+                1 => format!("the final leader {names} has"),
+                _ => format!("the final leaders {names} have"),
+            },
             figures,
         })
-    }
-}
-
-fn describe(rows: &[Row], leader: Name, has_rivals: bool, scan: Position) -> Fact {
-    let first = rows[0];
-    let last = rows[rows.len() - 1];
-    let title = format!(
-        "{} acknowledged {} that the final leader {}does not have",
-        first.host,
-        count(rows.len() as u64, "row", "rows"),
-        if has_rivals {
-            format!("{leader} ")
-        } else {
-            String::new()
-        }
-    );
-    let story = vec![
-        format!(
-            "The first lost row is {} (#{}), and the last is {} (#{}).",
-            first.value, first.acknowledged.index, last.value, last.acknowledged.index
-        ),
-        format!(
-            "The scan of the final leader {leader} did not return these rows (#{}).",
-            scan.index
-        ),
-    ];
-    let evidence = [first.acknowledged, last.acknowledged, scan];
-    Fact {
-        to: last.acknowledged.time,
-        ..fact(Guarantee::DurableWrites, title, story, &evidence, &[first.host, leader])
     }
 }

@@ -175,7 +175,7 @@ fn only_an_acknowledged_write_that_a_writable_server_keeps_lacking_is_lost() {
     story.read(&[(false, &all), (false, &all)], 1);
     story.expect("durable-writes", Validity::Unknown, "no server that accepts writes");
     story.read(&[(true, &all), (false, &all[..30])], 1);
-    story.expect("durable-writes", Validity::Valid, "each of the 40");
+    story.expect("durable-writes", Validity::Valid, "has all of the 40");
     story.expect("replica-agreement", Validity::Unknown, "still changing");
     // The other server could still deliver the writes, so 11 s prove nothing.
     for seconds in [11, 5] {
@@ -272,7 +272,7 @@ fn a_read_is_stale_only_after_an_acknowledged_write() {
     }
     story.expect("linearizable", Validity::Valid, "0 stale reads");
     story.operation(3, Get, Kind::Ok, old);
-    story.expect("linearizable", Validity::Invalid, "no consistent order");
+    story.expect("linearizable", Validity::Invalid, "not linearizable: n3 read");
     story.write(1, Set, Kind::Ok);
     story.now += 1000;
     story.operation(3, Get, Kind::Ok, old);
@@ -383,7 +383,7 @@ fn a_register_is_lost_only_if_no_other_copy_can_be_newer() {
     for (servers, kept, validity, words) in [
         (1, 2, Valid, "the 2 acknowledged writes"),
         (1, 1, Invalid, "1 write that n1 acknowledged got lost"),
-        (1, 0, Invalid, "2 writes that n1 acknowledged got lost"),
+        (1, 0, Invalid, "2 writes that n1 acknowledged within"),
         (2, 2, Valid, "the 2 acknowledged writes"),
         (2, 1, Unknown, "lost or late"),
     ] {

@@ -99,7 +99,7 @@ fn epochs_in_real_time() {
 
 #[test]
 fn an_epoch_that_is_too_low_in_real_time() {
-    let check = |text: &str| invalid("epochs-in-real-time", text, "n2 began to lead with epoch 2 after epoch");
+    let check = |text: &str| invalid("epochs-in-real-time", text, "began to lead with epoch 2");
     check("10 n1 elected 3/1; 20..30 n2 follows 3; 40..50 n2 leads 2/1; 60..70 n2 leads 2/1");
     check("10 n1 elected 2/1; 20..30 n2 follows 1; 40..50 n2 leads 2/1");
     check("5..6 n2 leads 1/1; 10 n1 elected 3/1; 20..30 n2 leads 1/1; 40 n2 elected 2/2");
@@ -114,7 +114,13 @@ fn tokens_in_real_time() {
     let check = |text: &str| valid("tokens-in-real-time", text);
     check("10 n1 elected 1/1 t9; 20..30 n2 follows 1; 40..50 n2 leads 2/1 t10");
     check("10 n1 elected 1/1 t9; 20..30 n2 follows 1; 25 stored 1 t11 v1 base0 n1; 40..50 n2 leads 2/1 t10");
-    let low = |text: &str| invalid("tokens-in-real-time", text, "began to lead with token 8 after token");
+    let low = |text: &str| {
+        invalid(
+            "tokens-in-real-time",
+            text,
+            "began to lead with token 8 after the token",
+        )
+    };
     low("10 n1 elected 1/1 t9; 20..30 n2 follows 1; 40..50 n2 leads 2/1 t8");
     low("10 stored 1 t9 v1 base0 n1; 20..30 n2 follows 1; 40..50 n2 leads 2/1 t8");
     low("5..10 n1 writes 1 ok 9@1; 20..30 n2 follows 1; 40..50 n2 leads 2/1 t8");

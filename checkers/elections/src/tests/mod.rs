@@ -41,6 +41,7 @@ mod machine_state;
 mod members;
 pub(crate) mod model;
 mod observed;
+mod order;
 mod overlaps;
 mod promises;
 mod quiet_periods;

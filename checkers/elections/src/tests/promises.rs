@@ -148,7 +148,7 @@ fn replicas_are_compared_at_the_same_revision() {
 #[test]
 fn one_cause_is_one_anomaly() {
     let diverged = "1 n1 applied 1 1 10; 2 n1 applied 2 3 20; 3 n2 applied 1 2 11; 4 n2 applied 2 3 21";
-    invalid("applied-agreement", diverged, "at index 1");
+    invalid("applied-agreement", diverged, "at log position 1");
     let leaders = [1, 2, 3].map(|n| format!("10 n{n} elected {n}/1; 3110..3120 n{n} leads {n}/1"));
     invalid("exclusion", &leaders.join(";"), "3 leaders at once for 3.1");
 }
@@ -169,12 +169,11 @@ fn the_final_leader_has_all_acknowledged_rows() {
         "20..21 n2 inserts 2; 22..23 n2 inserts 3",
         &format!("{scan}; 70..80 n2 scans; 75 n2 rows 3"),
     );
-    invalid(checker, &lost, "n2 acknowledged 2 rows");
-    let summary = verdict(&header(), checker, &lost).summary;
-    assert_eq!(
-        summary,
-        "2 of 3 acknowledged rows were lost, and 1 of them remained on another host"
-    );
+    invalid(checker, &lost, "2 writes that n2 acknowledged");
+    let found = verdict(&header(), checker, &lost);
+    assert_eq!(found.summary, "2 of 3 acknowledged writes were lost");
+    let diverged = found.measurements.iter().find(|figure| figure.name == "diverged rows");
+    assert_eq!(diverged.unwrap().value, 1.0);
     unknown(
         checker,
         &run("20..21 n2 inserts 2", "70..80 n1 may-scan; 75 n1 rows 1"),
@@ -195,12 +194,12 @@ fn with_two_leaders(header: &Header, first: &str, second: &str) -> Verdict {
 #[test]
 fn each_of_two_final_leaders_must_have_all_rows() {
     let found = with_two_leaders(&header(), "1", "2 3");
-    let summary = "n1 and n2 lead at the end: of 3 acknowledged rows, n1 lacks 2, and n2 lacks 1";
+    let summary = "3 of 3 acknowledged writes were lost";
     assert_eq!((found.validity, found.summary.as_str()), (Validity::Invalid, summary));
     let titles: Vec<_> = found.anomalies.iter().map(|anomaly| anomaly.title.as_str()).collect();
     let expected = [
-        "n1 acknowledged 1 row that the final leader n2 does not have",
-        "n2 acknowledged 2 rows that the final leader n1 does not have",
+        "1 write that n1 acknowledged got lost on the final leader n2",
+        "2 writes that n2 acknowledged within 2ms got lost on the final leader n1",
     ];
     assert_eq!(titles, expected);
     assert_eq!(with_two_leaders(&header(), "1 2 3", "1 2 3").validity, Validity::Valid);

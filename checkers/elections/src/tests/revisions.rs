@@ -49,7 +49,7 @@ fn assert_violations(checker: &str, cases: &[(&str, &str)]) {
 
 #[test]
 fn a_member_that_has_applied_everything_and_differs_is_damaged_but_one_that_lags_is_not() {
-    let differs = "n1 and n2 have different revisions at index 9 of the log";
+    let differs = "n1 and n2 had different states at log position 9";
     assert_violations(
         "replica-agreement",
         &[

@@ -23,7 +23,7 @@ fn lies_about_writes() {
     let failed = "n1 answered that its write of value 41 failed, but the write is in the storage";
     check("10..30 n1 writes 41 fail; 20 stored 1 t5 v41 base0 n1", failed);
     check("10..30 n1 writes 41 fail; 90 stored 1 t5 v41 base0 n1", failed);
-    let other = "n1 acknowledged write 1 with a wrong value or token";
+    let other = "n1 acknowledged a write that is not in the storage";
     check("10..30 n1 writes 41 ok 5@1; 20 stored 1 t5 v40 base0 n1", other);
     check("10..15 n1 writes 41 ok 5@1; 20 stored 1 t6 v41 base0 n1", other);
     let twice = "10..30 n1 writes 41 ok 5@1; 20 stored 1 t5 v41 base0 n1; 40..50 n1 writes 42 ok 5@1";
@@ -44,7 +44,7 @@ fn tokens_fall_in_the_fenced_storage() {
     invalid(
         "storage-order",
         text,
-        "the fenced storage accepted token 5 after the higher token 6",
+        "n1 stored write 2 with the token 5 after the token 6 of n2",
     );
     let mut unfenced = header();
     unfenced.plan.storage = Storage::Unfenced;
@@ -113,12 +113,9 @@ fn an_old_leader_writes_after_a_new_one() {
     let text = "10 stored 1 t5 v1 base0 n1; 20 stored 2 t6 v2 base1 n2; 30 stored 3 t5 v3 base2 n1; \
         40 stored 4 t5 v4 base3 n1; \
                 25..45 n1 writes 3 ok 5@3";
-    check(
-        text,
-        "2 writes of old leader n1 (token 5) after a write of new leader n2 (token 6)",
-    );
+    check(text, "n1 stored write 3 with the token 5 after the token 6 of n2");
     let v = verdict(&header(), "no-damage", text);
-    assert_eq!(v.anomalies[0].evidence, [1, 3, 4, 5]);
+    assert_eq!(v.anomalies[0].evidence, [1, 3, 5]);
     assert!(
         v.anomalies[0]
             .explanation
@@ -129,7 +126,7 @@ fn an_old_leader_writes_after_a_new_one() {
         &holds(Guarantee::NoDamage, Holds::Never),
         "no-damage",
         text,
-        "old leader n1",
+        "after the token 6 of n2",
     );
 }
 
@@ -146,12 +143,12 @@ fn the_story_of_a_stale_write_tells_how_it_came_about() {
     );
     let (told, evidence) = story(&paused);
     let expected = [
-        "A write was invoked on n1 (#1).",
+        "n1 was asked to write (#1).",
         "n1 was paused (#3).",
-        "The storage accepted write 1 of n2 with token 6 (#4).",
+        "n2 stored write 1 with the token 6 (#4).",
         "n1 was resumed (#6).",
         "n1 stepped down while the write was pending (#7).",
-        "The storage accepted write 2 of n1 with token 5, which is lower than 6 (#8).",
+        "n1 stored write 2 with the token 5 (#8).",
         "n1 acknowledged its write (#10).",
     ];
     assert_eq!(told, expected);
@@ -244,21 +241,17 @@ fn members_apply_the_same() {
     invalid(
         "applied-agreement",
         digest,
-        "n1 and n2 applied different entries at index 1",
+        "n1 and n2 had different states at log position 1",
     );
     invalid(
         "applied-agreement",
         "10 n1 applied 1 1 11; 20 n2 applied 1 2 11",
-        "different entries at index 1",
+        "different states at log position 1",
     );
     let v = verdict(&header(), "applied-agreement", digest);
     assert!(v.anomalies[0].explanation[0].contains("digest 11 (#0)"), "{v:#?}");
     let lives = "10 n1 applied 1 1 11; 20 n1 started 2; 30 n1 applied 1 1 12";
-    invalid(
-        "applied-agreement",
-        lives,
-        "n1 applied two different entries at index 1",
-    );
+    invalid("applied-agreement", lives, "n1 had different states at log position 1");
     unknown(
         "applied-agreement",
         "10 n1 elected 1/1",

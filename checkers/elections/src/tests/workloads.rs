@@ -134,24 +134,19 @@ fn ids_rise_in_real_time() {
     // Only the checker `unique-ids` reports duplicate ids.
     check("10..20 n1 gives 1; 30..40 n2 gives 1");
     let fell = "10..20 n1 gives 5; 30..40 n2 gives 4";
-    invalid(
-        sequence,
-        "rising-ids",
-        fell,
-        "n2 issued id 4 after the higher id 5 was issued",
-    );
+    invalid(sequence, "rising-ids", fell, "n2 issued id 4 after the id 5 of n1");
     hazard(
         &unpromised(sequence, Guarantee::RisingIds),
         "rising-ids",
         fell,
-        "after the higher id 5 was issued",
+        "after the id 5 of n1",
     );
     // Both events have the same time, but the first answer was recorded before the second request.
     invalid(
         sequence,
         "rising-ids",
         "10..20 n1 gives 5; 20..40 n2 gives 4",
-        "after the higher id 5",
+        "after the id 5",
     );
 }
 
@@ -168,12 +163,12 @@ fn a_job_runs_once() {
     check("10..20 n1 runs 1 fail; 30..40 n1 runs 1 info; 50 stored 1 t5 v1 base0 n1");
     let twice =
         "10..20 n1 runs 1 info; 15 stored 1 t5 v1 base0 n1; 30..40 n2 runs 1 ok 6@2; 35 stored 2 t6 v1 base1 n2";
-    invalid(jobs, "exactly-once", twice, "job 1 ran twice, on n1 and n2");
+    invalid(jobs, "exactly-once", twice, "n1 and n2 both ran job 1");
     hazard(
         &unpromised(jobs, Guarantee::ExactlyOnce),
         "exactly-once",
         twice,
-        "ran twice",
+        "both ran",
     );
     let lost = "10..20 n1 runs 1 ok 5@1; 15 stored 1 t5 v2 base0 n1";
     invalid(jobs, "exactly-once", lost, "n1 acknowledged job 1, which never ran");
@@ -192,10 +187,10 @@ fn a_job_runs_once() {
 #[test]
 fn what_the_storage_did_not_tell_is_unknown() {
     let check = |text: &str, why: &str| unknown(Workload::Jobs, "exactly-once", text, why);
-    check("10..20 n1 runs 1 fail", "no job ran");
+    check("10..20 n1 runs 1 fail", "the storage accepted no write");
     check(
         "10..20 n1 runs 1 ok 5@1; 30 phase final; 40 phase end",
-        "1 acknowledged run not confirmed",
+        "1 acknowledged write not confirmed",
     );
     check(
         "10..20 n1 runs 1 ok 5@1; 15 stored 2 t5 v2 base0 n1",
@@ -246,7 +241,7 @@ fn a_held_lock_is_evidence_of_belief() {
         lock,
         "tokens-in-real-time",
         fell,
-        "began to lead with token 8 after token 9",
+        "began to lead with token 8 after the token 9",
     );
     let header = unpromised(lock, Guarantee::TokensInRealTime);
     hazard(&header, "tokens-in-real-time", fell, "with token 8");

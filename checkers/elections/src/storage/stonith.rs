@@ -7,18 +7,19 @@
 //!
 //! The verdict is unknown if the final leader was never allowed to write. The verdict is also unknown if the run was
 //! meant to test a faulty fencing device, but never used the device during the `faults` phase.
+use super::log::{Log, Write};
 use crate::checker::{Checker, CheckerInfo};
-use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
+use crate::story::{sentence, tell};
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::{Position, StonithStep};
 use splitbrain_core::plan::FencingDevice;
-use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, SmallMap, Token, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, SmallMap, Verdict};
 use std::collections::BTreeMap;
 
-pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
+pub(crate) const STONITH: CheckerInfo = CheckerInfo {
     name: "stonith",
     about: "a leader that the fencing device reports as stopped does not write after its successor",
     applies: |header| header.plan.stonith.is_some(),
@@ -27,6 +28,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 
 #[derive(Default)]
 struct Stonith {
+    log: Log,
     /// Hosts that the fencing device has reported as stopped. A host is removed when it is allowed to write again.
     fenced: SmallMap<Name, Confirmation>,
     /// Latest leader to receive permission to write, and the position of that event in the history.
@@ -44,8 +46,8 @@ struct Stonith {
 struct Confirmation {
     at: Position,
     is_false: bool,
-    /// First write by a later leader, as `(host, token, event)`.
-    successor: Option<(Name, Token, Position)>,
+    /// First write of a later leader.
+    successor: Option<Write>,
 }
 
 impl Stonith {
@@ -98,60 +100,49 @@ impl Stonith {
         }
     }
 
-    fn apply_write(&mut self, host: Name, token: Token, write: Position) {
-        if let Some((_, released)) = self.released.filter(|(leader, _)| *leader == host) {
+    fn apply_write(&mut self, write: Write) {
+        let host = write.by;
+        if let Some((leader, released)) = self.released
+            && leader == host
+        {
             for confirmation in self
                 .fenced
                 .values_mut()
                 .filter(|confirmation| confirmation.at < released)
             {
-                confirmation.successor.get_or_insert((host, token, write));
+                confirmation.successor.get_or_insert(write);
             }
         }
-        let Some(&Confirmation {
+        // A host that was not stopped can win a later election. Its writes are then not stale.
+        if let Some(&Confirmation {
             at,
             is_false,
-            successor: Some((new, new_token, first)),
+            successor: Some(successor),
         }) = self.fenced.get(&host)
-        else {
-            return;
-        };
-        // A host that was not stopped can win a later election. Its writes are then not stale.
-        if token > new_token {
-            return;
+            && write.token <= successor.token
+        {
+            self.fenced.remove(&host);
+            let title = match is_false {
+                true => format!("stale write of {host} after a false confirmation of the fencing device"),
+                false => format!("a delayed write of {host} arrived after STONITH had stopped this host"),
+            };
+            let stopped = sentence(
+                at,
+                host,
+                format!("The fencing device confirmed that {host} was stopped"),
+            );
+            let story = [stopped, successor.accepted(), write.accepted()];
+            self.findings.add(tell(Guarantee::NoDamage, title, story));
         }
-        self.fenced.remove(&host);
-        let story = vec![
-            format!("The fencing device confirmed that {host} was stopped (#{}).", at.index),
-            format!(
-                "The storage accepted a write of the new leader {new} (#{}).",
-                first.index
-            ),
-            format!(
-                "Later, the storage accepted a stale write of {host} (#{}).",
-                write.index
-            ),
-        ];
-        let title = match is_false {
-            true => format!("stale write of {host} after a false confirmation of the fencing device"),
-            false => format!("a delayed write of {host} arrived after STONITH had stopped this host"),
-        };
-        self.findings.add(fact(
-            Guarantee::NoDamage,
-            title,
-            story,
-            &[at, first, write],
-            &[host, new],
-        ));
     }
 }
 
 impl Checker for Stonith {
     fn process_event(&mut self, event: &Event, state: &State) {
-        match event.body {
-            Body::Stonith { host, step, .. } => self.apply_step(host, step, event.position(), state),
-            Body::Stored { by, token, .. } => self.apply_write(by, token, event.position()),
-            _ => {}
+        if let Some(write) = self.log.read(event, state) {
+            self.apply_write(write);
+        } else if let Body::Stonith { host, step, .. } = event.body {
+            self.apply_step(host, step, event.position(), state);
         }
     }
 
@@ -161,7 +152,7 @@ impl Checker for Stonith {
 
     fn finish(&mut self, state: &State) -> Verdict {
         if let Some(why) = self.unknown_reason(state).filter(|_| self.findings.is_empty()) {
-            return Verdict::unknown(CHECKER.name, why);
+            return Verdict::unknown(STONITH.name, why);
         }
         let longest_wait = self.longest_wait(state);
         let summary = format!(
@@ -170,7 +161,7 @@ impl Checker for Stonith {
             count(self.failed, "failed request", "failed requests"),
             count(self.falsely_confirmed, "false confirmation", "false confirmations"),
         );
-        let mut verdict = self.findings.verdict(CHECKER.name, state, summary);
+        let mut verdict = self.findings.verdict(STONITH.name, state, summary);
         verdict.measurements = vec![
             figure("hosts stopped", self.stopped as f64, ""),
             figure("longest wait", longest_wait.as_secs_f64(), "s"),
