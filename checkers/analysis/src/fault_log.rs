@@ -26,6 +26,8 @@ pub struct LoggedFault {
     pub from: Nanos,
     /// Time at which the healing was confirmed, or [`Nanos::MAX`].
     pub to: Nanos,
+    /// Time in which the fault certainly acted. It ends at [`Nanos::MAX`] until the healing is requested.
+    pub certain: Option<(Nanos, Nanos)>,
 }
 
 impl LoggedFault {
@@ -85,16 +87,9 @@ impl FaultLog {
                 action: step.action.clone(),
                 from: event.time,
                 to: Nanos::MAX,
+                certain: None,
             }),
-            Body::Heal(step) => {
-                let end = periods.of(step.fault).possible().and_then(|(_, to)| to);
-                if let Some(fault) = self.faults.iter_mut().rfind(|fault| fault.id == Some(step.fault)) {
-                    fault.to = end.unwrap_or(Nanos::MAX);
-                }
-                if step.kind == FaultKind::Clock {
-                    self.note_exits(event);
-                }
-            }
+            Body::Heal(step) if step.kind == FaultKind::Clock => self.note_exits(event),
             Body::Exited { .. } | Body::Stonith { .. } => self.note_exits(event),
             Body::Started { host, incarnation: 2.. } => {
                 self.restarts.push((*host, event.time));
@@ -104,6 +99,13 @@ impl FaultLog {
                 }
             }
             _ => {}
+        }
+        if let Body::Fault(step) | Body::Heal(step) = &event.body
+            && let Some(fault) = self.faults.iter_mut().rfind(|fault| fault.id == Some(step.fault))
+        {
+            let period = periods.of(step.fault);
+            fault.to = period.possible().and_then(|(_, to)| to).unwrap_or(Nanos::MAX);
+            fault.certain = period.certain().map(|(from, to)| (from, to.unwrap_or(Nanos::MAX)));
         }
     }
 
@@ -118,6 +120,7 @@ impl FaultLog {
             },
             from: event.time,
             to: Nanos::MAX,
+            certain: None,
         };
         self.faults.extend(event.killed_or_exited_hosts().iter().map(exit));
     }

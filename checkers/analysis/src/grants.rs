@@ -3,7 +3,7 @@
 //! A grant is certain from its first event to the last report that confirmed it. Each server has its own grants, so the
 //! three members of an etcd cluster show one lock three times.
 use splitbrain_core::event::Position;
-use splitbrain_core::witness::{DefaultReads, Demand, LockChange, LockEvent, WitnessReport};
+use splitbrain_core::witness::{DefaultReads, Demand, LockChange, LockEvent, LockServer, WitnessReport};
 use splitbrain_core::{Body, Event, Name, Nanos};
 use std::collections::BTreeMap;
 
@@ -170,6 +170,15 @@ impl GrantLog {
     /// Returns all grants, in the order of their first events.
     pub fn grants(&self) -> &[Grant] {
         &self.grants
+    }
+
+    /// Returns `true` if the lock is a row, whose expiry a client can compare with its own clock.
+    pub fn is_in_table(&self, grant: &Grant) -> bool {
+        let server = self.witnesses.get(&grant.server).map(|witness| witness.last.server);
+        matches!(
+            server,
+            Some(LockServer::Postgres | LockServer::MySql | LockServer::MongoDb)
+        )
     }
 
     /// Returns the witness of each server that has sent a report.

@@ -15,5 +15,6 @@ pub mod revocable;
 pub mod speed;
 pub mod steps;
 pub mod ticks;
+pub mod timeline;
 pub mod unread;
 pub mod writers;

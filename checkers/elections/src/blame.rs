@@ -85,7 +85,7 @@ pub(crate) fn rivals(state: &State, reigns: &[&ReignInterval], began: Nanos) -> 
         hosts: reigns.iter().copied().chain(between).map(|reign| reign.host).collect(),
         stale: stale.map(|reign| reign.host).collect(),
         began,
-        noticed: None,
+        noticed: Nanos::MAX,
         is_endless: reigns
             .iter()
             .all(|reign| state.is_at_end(reign.definitely_led_until().time, Nanos::ZERO)),

@@ -7,13 +7,13 @@
 //! A missing line of a step-down can make an old leader look like a rival. A reign in which a fault has cut the leader
 //! off or paused it therefore counts only with work, or with a pattern of the user that has matched.
 use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::excuses::notice_time;
 use crate::facts::{Fact, fact, name_of};
-use crate::fault_sizes::{aftermath, notice_time};
 use crate::findings::count;
+use crate::overlap::{Crowd, Span, crowds};
 use crate::state::{State, StrongEvidence};
-use splitbrain_analysis::activity::Line;
 use splitbrain_core::event::Position;
-use splitbrain_core::{Event, Guarantee, Name, Nanos, Verdict};
+use splitbrain_core::{Event, Guarantee, Name, Nanos, Verdict, name};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Convergence.name(),
@@ -30,13 +30,8 @@ struct Convergence {
     rivals: Vec<Name>,
 }
 
-/// A time in which a member certainly led, or worked without a break.
-#[derive(Clone, Copy)]
-struct Span {
-    host: Name,
-    from: Position,
-    to: Position,
-}
+/// A time in which a member certainly led, or worked without a break, with its first and last event.
+type Stint = Span<[Position; 2]>;
 
 fn bound(state: &State) -> Nanos {
     let own = state.header.guarantee_time_bound(Guarantee::Convergence);
@@ -46,43 +41,42 @@ fn bound(state: &State) -> Nanos {
 /// Returns the time until which a run with two leaders must go on, so that this checker can judge them.
 pub(crate) fn deadline(state: &State, recovery: Nanos) -> Nanos {
     let faults = state.fault_log.faults().iter().filter(|fault| fault.to != Nanos::MAX);
-    let ends = faults.map(|fault| fault.to + aftermath(fault).min(MAX_AFTERMATH));
+    let ends = faults.map(|fault| fault.to + fault.aftermath().min(MAX_AFTERMATH));
     let elections = state.beliefs.reigns().iter().map(|reign| reign.first_evidence.time);
     let last_election = elections.max().unwrap_or_default().min(recovery + bound(state));
     ends.fold(last_election, Nanos::max) + bound(state) + notice_time(state)
 }
 
-/// Returns the spans in the order of their starts.
-fn spans(state: &State) -> Vec<Span> {
-    let mut all = Vec::new();
-    if state.has_work {
-        let silence = notice_time(state);
-        for shift in state.shifts() {
-            let runs = shift.lines.chunk_by(|a, b| b.at.time - a.at.time <= silence);
-            all.extend(runs.map(|lines: &[Line]| Span {
-                host: shift.host,
-                from: lines[0].at,
-                to: lines[lines.len() - 1].at,
-            }));
-        }
-    } else {
-        all.extend(state.beliefs.reigns().iter().map(|reign| Span {
-            host: reign.host,
-            from: reign.first_evidence,
-            to: reign.definitely_led_until(),
-        }));
+fn stints(state: &State) -> Vec<Stint> {
+    let stint = |host, first: Position, last: Position| Span {
+        host,
+        from: first.time,
+        to: last.time,
+        act: [first, last],
+    };
+    if !state.has_work {
+        let reigns = state.beliefs.reigns().iter();
+        return reigns
+            .map(|reign| stint(reign.host, reign.first_evidence, reign.definitely_led_until()))
+            .collect();
     }
-    all.sort_by_key(|span| span.from);
-    all
+    let silence = notice_time(state);
+    let mut stints = Vec::new();
+    for shift in state.shifts() {
+        let runs = shift.lines.chunk_by(|a, b| b.at.time - a.at.time <= silence);
+        stints.extend(runs.map(|lines| stint(shift.host, lines[0].at, lines[lines.len() - 1].at)));
+    }
+    stints
 }
 
 /// Returns the longest calm part of the time from `from` to `to`.
 fn longest_calm(state: &State, from: Nanos, to: Nanos) -> (Nanos, Nanos) {
     let mut calm = Vec::new();
     let mut start = from;
-    for fault in state.fault_log.faults().iter().filter(|fault| fault.from < to) {
+    let faults = state.fault_log.faults().iter();
+    for fault in faults.filter(|fault| fault.from < to && fault.is_noticeable(&state.header)) {
         calm.push((start, fault.from.max(start)));
-        start = start.max(fault.to + aftermath(fault)).min(to);
+        start = start.max(fault.acts_until()).min(to);
     }
     let longest = calm
         .into_iter()
@@ -92,21 +86,20 @@ fn longest_calm(state: &State, from: Nanos, to: Nanos) -> (Nanos, Nanos) {
 }
 
 /// Returns `true` if the leader of `span` may have stepped down with a line that the plan does not match.
-fn may_have_ended(span: &Span, state: &State) -> bool {
+fn may_have_ended(span: &Stint, state: &State) -> bool {
     let signal = state.header.plan.deploy.judged_signal();
     let is_guessed = signal.is_some_and(|signal| signal.guessed);
     let mut faults = state.fault_log.faults().iter();
-    let had_reason = faults.any(|fault| {
-        fault.is_active_in(span.from.time, span.to.time) && fault.disables(span.host, &state.header.hosts)
-    });
+    let had_reason =
+        faults.any(|fault| fault.is_active_in(span.from, span.to) && fault.disables(span.host, &state.header.hosts));
     let is_unseen = (state.step_downs.is_missing || is_guessed) && had_reason;
     !state.has_work && (is_unseen || state.step_downs.contradiction.is_some())
 }
 
-/// States that `first` and `second` were rivals for too long, if they were.
-fn rivalry(first: &Span, second: &Span, state: &State) -> Option<Fact> {
-    let began = second.from.time;
-    let ended = first.to.min(second.to).time;
+/// States that the members of `crowd` were rivals for too long, if they were.
+fn rivalry(crowd: &Crowd<[Position; 2]>, state: &State) -> Option<Fact> {
+    let [first, second] = crowd.spans.first_chunk()?;
+    let [began, ended] = [crowd.from, crowd.to];
     let (from, to) = longest_calm(state, began, ended);
     if to - from <= bound(state) || may_have_ended(first, state) || may_have_ended(second, state) {
         return None;
@@ -133,10 +126,12 @@ fn rivalry(first: &Span, second: &Span, state: &State) -> Option<Fact> {
             format!("No fault was active from {from:#} to {to:#}"),
         ),
     };
-    let tell = |span: &Span| format!("{} {verb} from #{} to #{}.", span.host, span.from.index, span.to.index);
+    let tell = |Span {
+                    host, act: [from, to], ..
+                }: &Stint| format!("{host} {verb} from #{} to #{}.", from.index, to.index);
     let limit = format!("{calm}. One of them must then step down within {}.", bound(state));
     let story = vec![tell(first), tell(second), limit];
-    let evidence = [first.from, second.from, first.to, second.to];
+    let evidence = crowd.acts().concat();
     Some(fact(Guarantee::Convergence, title, story, &evidence, &hosts).lasting(began, ended))
 }
 
@@ -148,24 +143,19 @@ impl Checker for Convergence {
     fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let spans = spans(state);
-        let pairs = spans.iter().enumerate().flat_map(|(n, first)| {
-            let during = spans[n + 1..].iter().take_while(|second| second.from < first.to);
-            during
-                .filter(|second| second.host != first.host)
-                .map(move |second| (first, second))
-        });
-        let facts = pairs
-            .clone()
-            .filter_map(|(first, second)| rivalry(first, second, state));
+        let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::Convergence, why);
+        let stints = stints(state);
+        if stints.is_empty() {
+            return unknown("no member led or worked");
+        }
+        let crowds = crowds(stints, 1);
+        let facts = crowds.iter().filter_map(|crowd| rivalry(crowd, state));
         let anomalies: Vec<_> = facts.map(|found| found.judge(state)).collect();
         self.rivals = anomalies.iter().flat_map(|found| found.hosts.clone()).collect();
-        let is_open = |(first, second): &(&Span, &Span)| state.is_at_end(first.to.min(second.to).time, Nanos::ZERO);
-        let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::Convergence, why);
-        let summary = match (anomalies.len() as u64, pairs.clone().find(is_open)) {
-            _ if spans.is_empty() => return unknown("no member led or worked"),
-            (0, Some((first, second))) => {
-                let hosts = format!("{} and {}", first.host, second.host);
+        let open = crowds.iter().find(|crowd| state.is_at_end(crowd.to, Nanos::ZERO));
+        let summary = match (anomalies.len() as u64, open) {
+            (0, Some(open)) => {
+                let hosts = name::format_list(open.hosts());
                 return unknown(&format!("{hosts} seemed to lead at the end, but this is not proven"));
             }
             (0, None) => "no two members stayed leaders while they reached each other".into(),

@@ -4,8 +4,8 @@
 //! a single one is a finding if it follows the return of another member. If the leadership also moves before the first
 //! fault, no fault is blamed.
 use crate::checker::{AtEnd, CheckerInfo};
+use crate::excuses::notice_time;
 use crate::facts::{Fact, fact, name_of};
-use crate::fault_sizes::{aftermath, notice_time};
 use crate::findings::count;
 use crate::quorum::has_majority;
 use crate::state::State;
@@ -84,7 +84,7 @@ fn after_return(fault: &LoggedFault, ends: &[(Name, Position)], state: &State) -
     };
     // The members are connected before the healing is confirmed.
     let (_, healing) = state.faults.periods.of(fault.id?).certain()?;
-    let soon = healing?..fault.to + aftermath(fault) + notice_time(state);
+    let soon = healing?..fault.to + fault.aftermath() + notice_time(state);
     let end = ends
         .iter()
         .find(|(host, at)| *host != member && soon.contains(&at.time))?;

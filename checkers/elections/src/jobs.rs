@@ -18,6 +18,7 @@ use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::count;
 use crate::keys::name_others;
+use crate::overlap::{Crowd, Span, crowds};
 use crate::state::State;
 use crate::table::Kind;
 use splitbrain_analysis::activity::{JobLog, JobRun, Runs, missing_rows};
@@ -80,13 +81,7 @@ fn may_be_harmless(runs: &[JobRun], state: &State) -> bool {
         let to = pair[1].started.at.time;
         // Even an insertion can be a safe retry, if its receiver recognises the job.
         pair[0].is_unacknowledged
-            || (pair[1].is_write
-                && !pair[1].adds
-                && state
-                    .fault_log
-                    .faults()
-                    .iter()
-                    .any(|fault| fault.is_active_in(from, to)))
+            || (pair[1].is_write && !pair[1].adds && state.is_disturbed(&[pair[0].host, pair[1].host], from, to))
     };
     let promises = &state.header.plan.deploy.promises;
     !promises.contains_key(&Guarantee::ExactlyOnce) && runs.windows(2).all(is_retry)
@@ -169,12 +164,7 @@ fn doubt_about_keys(all: &Runs, state: &State) -> Option<String> {
     let is_unprovoked = |first: &JobRun, next: &JobRun| {
         let from = first.started.earliest;
         let to = next.started.at.time;
-        next.has_process_of(first)
-            && !state
-                .fault_log
-                .faults()
-                .iter()
-                .any(|fault| fault.is_active_in(from, to))
+        next.has_process_of(first) && !state.is_disturbed(&[next.host], from, to)
     };
     let mut repeated = all.iter().filter_map(|(key, runs)| {
         let pairs = runs
@@ -221,14 +211,9 @@ fn may_be_stretched(runs: &[JobRun], log: &JobLog, state: &State) -> bool {
         let from = pair[0].started.at;
         let to = pair[1].started.at;
         let end = pair[0].finished.map_or(to, |end| end.at.min(to));
-        let mut faults = state
-            .fault_log
-            .faults()
-            .iter()
-            .filter(|fault| fault.is_active_in(from.time, to.time));
         let mut changes = log.ticks.ticks.iter().filter(|tick| tick.opening.change.is_some());
         log.ticks.skipped_between(from, end) * 2 > state.header.failure_timeout()
-            && !faults.any(|fault| excuses::touches(state, fault, &[pair[0].host, pair[1].host]))
+            && !state.is_disturbed(&[pair[0].host, pair[1].host], from.time, to.time)
             && !changes.any(|tick| tick.jobs.contains(&(pair[1].host, to)))
     })
 }
@@ -341,26 +326,32 @@ fn once(log: &JobLog, state: &State) -> Verdict {
     verdict
 }
 
-/// Describes the overlap of two runs, if it is certain. `first` has the earlier event.
-fn overlap(key: &str, first: &JobRun, second: &JobRun, state: &State) -> Option<Anomaly> {
+/// Returns the time in which `run` certainly lasted.
+fn span(run: &JobRun) -> Span<&JobRun> {
+    Span {
+        host: run.host,
+        from: run.started.at.time,
+        to: run.finished.unwrap_or(run.started).earliest,
+        act: run,
+    }
+}
+
+fn overlap(key: &str, crowd: &Crowd<&JobRun>, state: &State) -> Option<Anomaly> {
+    let runs @ [first, second] = &crowd.spans.first_chunk()?.map(|span| span.act.clone());
     let end = first.finished?;
     let began = second.started.at;
     let lasted = second.finished.unwrap_or(second.started);
-    if first.host == second.host || end.earliest <= began.time || lasted.earliest <= first.started.at.time {
+    if may_be_stretched(runs, state.jobs(), state) {
         return None;
     }
-    let runs = [first.clone(), second.clone()];
-    if may_be_stretched(&runs, state.jobs(), state) {
-        return None;
-    }
-    let hosts = [first.host, second.host];
+    let hosts = crowd.hosts();
     let title = format!("job {key} ran on {} and {} at the same time", first.host, second.host);
     let finish = format!("{} finished the job only now (#{}).", first.host, end.at.index);
     let story = vec![quote(first), quote(second), finish];
     let evidence = [first.started.at, began, end.at, lasted.at];
     let ended = end.at.time.min(second.finished.map_or(Nanos::MAX, |end| end.at.time));
     let found = fact(Guarantee::ExclusiveWork, title, story, &evidence, &hosts).lasting(began.time, ended);
-    Some(found.of_kind(Kind::JobOverlap).judge_parts(repetitions(&runs), state))
+    Some(found.of_kind(Kind::JobOverlap).judge_parts(repetitions(runs), state))
 }
 
 fn alone(log: &JobLog, state: &State) -> Verdict {
@@ -372,13 +363,8 @@ fn alone(log: &JobLog, state: &State) -> Verdict {
         .runs
         .iter()
         .filter_map(|(key, runs)| {
-            let overlaps = runs.iter().enumerate().flat_map(|(n, first)| {
-                let is_during = move |second: &&JobRun| first.finished.is_some_and(|end| second.started.at < end.at);
-                runs[n + 1..]
-                    .iter()
-                    .take_while(is_during)
-                    .filter_map(move |second| overlap(key, first, second, state))
-            });
+            let crowds = crowds(runs.iter().map(span).collect(), 1);
+            let overlaps = crowds.iter().filter_map(|crowd| overlap(key, crowd, state));
             Some((key.as_str(), overlaps.min_by_key(Anomaly::rank)?))
         })
         .collect();

@@ -6,7 +6,7 @@
 //! 2. The plan can decide an added guarantee, with `always` or `never`.
 //! 3. One of the [`DOUBTS`] can make the fact a hazard.
 //! 4. Faults within the reach can excuse it ([`crate::excuses`]).
-use crate::excuses::{self, Excuse, Part};
+use crate::excuses::{self, Excuse, Part, Rule};
 use crate::facts::Fact;
 use crate::state::State;
 use crate::table::{Kind, Reach, TABLE, Weight};
@@ -91,7 +91,7 @@ impl Fact {
     /// Judges a fact of which each part needs its own excuse.
     pub fn judge_parts<'a>(self, parts: impl IntoIterator<Item = Part<'a>>, state: &State) -> Anomaly {
         let reach = self.open_reach(state);
-        let excuse = reach.map(|reach| excuses::of_parts(state, self.guarantee.family(), reach, parts));
+        let excuse = reach.map(|reach| Rule::new(state, &self, reach).explain(parts));
         self.conclude(excuse, state)
     }
 
@@ -100,7 +100,7 @@ impl Fact {
     pub fn judge_rows(self, wrong: u64, all: u64, state: &State) -> Result<Anomaly, String> {
         let excuse = self
             .open_reach(state)
-            .map(|_| excuses::of_rows(state, &self, wrong, all));
+            .map(|reach| Rule::new(state, &self, reach).explain_rows(&self, wrong, all));
         Ok(self.conclude(excuse.transpose()?, state))
     }
 
@@ -138,6 +138,17 @@ impl Fact {
         Some(self.rule(state).1).filter(|reach| *reach != Reach::None && self.is_binding(state))
     }
 
+    /// Returns `true` for two leaders in a partition of members whose plan does not say whether they have a quorum.
+    fn may_be_wanted(&self, state: &State) -> bool {
+        let plan = &state.header.plan;
+        let mut faults = state.fault_log.faults().iter();
+        let is_of_rivals = self.kind == Kind::Overlap || self.guarantee == Guarantee::LeaderPerEpoch;
+        is_of_rivals
+            && plan.has_members()
+            && plan.deploy.quorum.is_none()
+            && faults.any(|fault| fault.action.cut_links().is_some() && fault.is_active_in(self.from, self.to))
+    }
+
     fn conclude(mut self, excuse: Option<Excuse>, state: &State) -> Anomaly {
         let severity = match excuse {
             Some(excuse) if excuse.is_complete() => {
@@ -148,6 +159,10 @@ impl Fact {
             _ => {
                 let limit = excuse.and_then(|excuse| excuse.describe_limit(state, self.guarantee.family()));
                 self.explanation.extend(limit);
+                if self.may_be_wanted(state) {
+                    let line = "If each side of a partition may have a leader, set quorum = false in [deploy].";
+                    self.explanation.push(line.into());
+                }
                 Severity::Violation
             }
         };

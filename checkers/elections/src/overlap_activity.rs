@@ -5,9 +5,9 @@
 //!
 //! Caveat: only the pause of a whole host or of an observed program counts. A host on which another process is stopped
 //! counts as running.
+
 use crate::findings::count;
 use crate::state::State;
-use splitbrain_core::event::Position;
 use splitbrain_core::verdict::OverlapActivity;
 use splitbrain_core::{Body, Event, Kind, Nanos};
 use std::collections::BTreeMap;
@@ -36,64 +36,26 @@ impl RivalWrites {
         }
     }
 
-    /// Returns the activity of overlapping reigns between the times `from` and `to`. Each element of `reigns` contains
-    /// a reign and the interval in which it certainly lasted. Old leaders come before their successors.
-    pub fn activity(
-        &self,
-        reigns: &[(usize, Position, Position)],
-        from: Nanos,
-        to: Nanos,
-        state: &State,
-    ) -> OverlapActivity {
+    /// Returns the activity of `reigns`, in which old leaders come before their successors. `running` has the times in
+    /// which too many of them ran, and these can overlap.
+    pub fn activity(&self, reigns: &[usize], mut running: Vec<(Nanos, Nanos)>) -> OverlapActivity {
         let mut activity = OverlapActivity::default();
-        let ages: BTreeMap<_, _> = reigns
-            .iter()
-            .enumerate()
-            .map(|(age, (reign, ..))| (*reign, age))
-            .collect();
-        for (age, &(reign, ..)) in reigns.iter().enumerate() {
+        for (age, &reign) in reigns.iter().enumerate() {
             let writes = self.counts.range((reign, 0)..(reign + 1, 0));
-            let stale = writes.filter(|((_, other), _)| ages.get(other) > Some(&age));
+            let stale = writes.filter(|((_, other), _)| reigns[age..].contains(other));
             // With several successors, each write is counted once for each of them.
             let (accepted, rejected) = stale.map(|(_, counts)| *counts).max().unwrap_or_default();
             activity.accepted += accepted;
             activity.rejected += rejected;
         }
-        for (start, end) in crowded_intervals(reigns, from, to, state) {
-            activity.running += end - start;
+        running.sort_unstable();
+        let mut counted_until = Nanos::ZERO;
+        for (from, to) in running {
+            activity.running += to - from.max(counted_until);
+            counted_until = counted_until.max(to);
         }
         activity
     }
-}
-
-/// Returns the times from `from` to `to` in which more of the leaders of `reigns` ran than the plan allows.
-pub(crate) fn crowded_intervals(
-    reigns: &[(usize, Position, Position)],
-    from: Nanos,
-    to: Nanos,
-    state: &State,
-) -> Vec<(Nanos, Nanos)> {
-    let mut changes: Vec<(Nanos, isize)> = Vec::new();
-    for &(reign, start, end) in reigns {
-        for (start, end) in state
-            .pauses
-            .running_intervals(state.beliefs.reigns()[reign].host, start, end)
-        {
-            changes.extend([(start.time.clamp(from, to), 1), (end.time.clamp(from, to), -1)]);
-        }
-    }
-    changes.sort_unstable();
-    let mut leaders = 0;
-    let mut since = from;
-    let mut intervals = Vec::new();
-    for (time, change) in changes {
-        if leaders > state.shape.holders() as isize && since < time {
-            intervals.push((since, time));
-        }
-        leaders += change;
-        since = time;
-    }
-    intervals
 }
 
 /// Describes for how long the leaders ran at once, as a part of a title. `overlap` includes their pauses.

@@ -218,18 +218,16 @@ impl OpenAnomalies {
     /// An old leader that waits for a retransmission shows only afterwards whether it goes on.
     fn awaits_retransmission(&self, now: Nanos) -> bool {
         let faults = self.state.fault_log.faults().iter();
-        faults
-            .filter(|fault| excuses::is_of_network(&fault.action))
-            .any(|fault| {
-                let is_interrupted = |(host, last): (&Name, &Nanos)| {
-                    let has_just_ended = now < *last + self.silence() && !self.state.beliefs.believes_it_leads(*host);
-                    (has_just_ended || (fault.from - self.silence()..=fault.to).contains(last))
-                        && excuses::touches(&self.state, fault, &[*host])
-                };
-                self.state.has_work
-                    && now < fault.to + (fault.to - fault.from) + self.silence()
-                    && self.state.writes.last.iter().any(is_interrupted)
-            })
+        faults.filter(|fault| fault.effect().is_of_network()).any(|fault| {
+            let is_interrupted = |(host, last): (&Name, &Nanos)| {
+                let has_just_ended = now < *last + self.silence() && !self.state.beliefs.believes_it_leads(*host);
+                (has_just_ended || (fault.from - self.silence()..=fault.to).contains(last))
+                    && self.state.impacts().path(fault, &[*host]).is_some()
+            };
+            self.state.has_work
+                && now < fault.to + (fault.to - fault.from) + self.silence()
+                && self.state.writes.last.iter().any(is_interrupted)
+        })
     }
 
     fn has_open_job(&mut self, now: Nanos) -> bool {

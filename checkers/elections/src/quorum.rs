@@ -4,15 +4,14 @@
 //! in this time, and it should not go on leading. A restarted leader must also not take its old role beside a successor
 //! that stays, because no majority can have voted for it.
 use crate::checker::{AtEnd, CheckerInfo};
+use crate::excuses::notice_time;
 use crate::facts::{Fact, fact};
-use crate::fault_sizes::notice_time;
 use crate::findings::count;
 use crate::state::State;
 use crate::table::Kind;
 use splitbrain_core::belief::{ReignEndReason, ReignInterval};
 use splitbrain_core::failover::separates;
 use splitbrain_core::{Action, Guarantee, Name, Nanos, Verdict};
-use std::collections::BTreeSet;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Quorum.name(),
@@ -33,31 +32,16 @@ pub(crate) fn has_majority(state: &State, host: Name, faults: &[&Action]) -> boo
 
 /// Returns the periods in which `host` runs, and certainly lacks a majority.
 fn minorities(state: &State, host: Name) -> Vec<(Nanos, Nanos)> {
-    let end = state.last_position.map_or(Nanos::ZERO, |at| at.time);
     // A program can run on after SIGTERM, and a supervisor can start one again.
     let is_certain = |action: &Action| match action {
         Action::Kill { .. } => !state.header.plan.placement().is_attached(),
         other => matches!(other, Action::Pause { .. }) || other.cut_links().is_some(),
     };
-    let faults = state
-        .fault_log
-        .faults()
-        .iter()
-        .filter(|fault| is_certain(&fault.action));
-    let faults: Vec<_> = faults
-        .filter_map(|fault| {
-            let (from, to) = state.faults.periods.of(fault.id?).certain()?;
-            Some((from, to.unwrap_or(end), &fault.action))
-        })
-        .collect();
-    let changes: BTreeSet<_> = faults.iter().flat_map(|(from, to, _)| [*from, *to]).collect();
-    let is_minority = |(start, _): &(Nanos, Nanos)| {
-        let active = faults.iter().filter(|(from, to, _)| (from..to).contains(&start));
-        let active: Vec<_> = active.map(|(.., action)| *action).collect();
-        !active.iter().any(|action| separates(action, host, host)) && !has_majority(state, host, &active)
-    };
-    let periods = changes.iter().copied().zip(changes.iter().copied().skip(1));
-    periods.filter(is_minority).collect()
+    state.certain_periods(|faults| {
+        let actions = faults.iter().map(|fault| &fault.action);
+        let actions: Vec<_> = actions.filter(|action| is_certain(action)).collect();
+        !actions.iter().any(|action| separates(action, host, host)) && !has_majority(state, host, &actions)
+    })
 }
 
 fn in_minority(reign: &ReignInterval, (from, to): (Nanos, Nanos), state: &State) -> Option<Fact> {

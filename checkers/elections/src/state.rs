@@ -1,16 +1,18 @@
 //! State that all checkers share, for example the current leaders, the phases and the faults.
 use crate::active_faults::ActiveFaults;
+use crate::overlap::Span;
 use crate::step_down_evidence::StepDownEvidence;
 use crate::write_log::WriteLog;
 use splitbrain_analysis::activity::{Activity, JobLog, Shift};
 use splitbrain_analysis::clients::ClientLog;
-use splitbrain_analysis::fault_log::FaultLog;
+use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_analysis::steps::CaughtSteps;
+use splitbrain_analysis::timeline::Impacts;
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
-use splitbrain_core::belief::{Belief, Beliefs};
+use splitbrain_core::belief::{Belief, Beliefs, ReignInterval};
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::failover::{LeaderHits, Outages};
@@ -72,6 +74,8 @@ pub(crate) struct State {
     pub fault_effects: FaultEffects,
     pub caught_steps: CaughtSteps,
     pub invariants: Vec<Check>,
+    /// The hosts of the servers or the members.
+    pub servers: Vec<Name>,
     /// A server that has no part in the election.
     pub receiver: Option<Name>,
     /// The hosts of each kind of built-in servers, if there are several.
@@ -148,6 +152,12 @@ impl State {
             fault_effects: FaultEffects::default(),
             caught_steps: CaughtSteps::default(),
             invariants: Vec::new(),
+            servers: header
+                .hosts
+                .iter()
+                .filter(|host| host.is_replica())
+                .map(|host| host.name)
+                .collect(),
             receiver: header.plan.receiver(&header.hosts),
             server_kinds: header
                 .plan
@@ -405,6 +415,63 @@ impl State {
     /// Returns `true` during the faults phase.
     pub fn is_faults_phase(&self) -> bool {
         self.phase == Some(RunPhase::Faults)
+    }
+
+    pub fn impacts(&self) -> Impacts<'_> {
+        Impacts::new(&self.header, &self.fault_log, &self.grants)
+    }
+
+    /// Returns `true` if a fault that is not too small has reached one of `hosts` at some time from `from` to `to`.
+    pub fn is_disturbed(&self, hosts: &[Name], from: Nanos, to: Nanos) -> bool {
+        let impacts = self.impacts().on(hosts, from, to);
+        impacts.iter().any(|impact| impact.fault.is_noticeable(&self.header))
+    }
+
+    /// Returns the time in which the host of each reign certainly led.
+    pub fn claims(&self) -> Vec<Span<&ReignInterval>> {
+        let reigns = self.beliefs.reigns().iter();
+        let spans = reigns.map(|reign| Span {
+            host: reign.host,
+            from: reign.first_evidence.time,
+            to: reign.definitely_led_until().time,
+            act: reign,
+        });
+        spans.collect()
+    }
+
+    /// Returns the unbroken periods in which `holds` is true for the faults that certainly act.
+    pub fn certain_periods(&self, holds: impl Fn(&[&LoggedFault]) -> bool) -> Vec<(Nanos, Nanos)> {
+        let log = &self.fault_log;
+        let end = self.last_position.map_or(Nanos::ZERO, |at| at.time);
+        let period = |fault: &LoggedFault| {
+            let (from, to) = fault.certain?;
+            let hosts = fault.action.hosts();
+            // A restart or the healing of another fault also ends the stop of a host.
+            let restarts = hosts.iter().filter_map(|host| log.next_restart(*host, from));
+            let shares_host = |other: &&LoggedFault| other.action.hosts().iter().any(|host| hosts.contains(host));
+            let healings = log
+                .faults()
+                .iter()
+                .filter(shares_host)
+                .filter_map(|other| other.certain);
+            let healings = healings.map(|(_, to)| to).filter(|to| *to > from);
+            Some(from..restarts.chain(healings).fold(to.min(end), Nanos::min))
+        };
+        let faults = log.faults().iter().filter_map(|fault| Some((period(fault)?, fault)));
+        let faults: Vec<_> = faults.collect();
+        let changes: BTreeSet<_> = faults
+            .iter()
+            .flat_map(|(period, _)| [period.start, period.end])
+            .collect();
+        let mut periods = Vec::<(Nanos, Nanos)>::new();
+        for (&from, &to) in changes.iter().zip(changes.iter().skip(1)) {
+            let active = faults.iter().filter(|(period, _)| period.contains(&from));
+            if holds(&active.map(|(_, fault)| *fault).collect::<Vec<_>>()) {
+                let continued = periods.pop_if(|(_, end)| *end == from);
+                periods.push((continued.map_or(from, |(start, _)| start), to));
+            }
+        }
+        periods
     }
 
     /// Returns the parts of the time from `from` to `to` in which none of `hosts` was paused.

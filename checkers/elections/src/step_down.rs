@@ -1,32 +1,29 @@
-//! Checks that an old leader steps down within the promised time after the election of its successor.
+//! Checks that an old leader steps down within the promised time.
 //!
-//! In a system with leases, the time limit for stepping down is the lease duration. With check-quorum, the limit is the
-//! election timeout (Ongaro's thesis, section 6.2). A successor is a leader with a higher epoch. Without epochs, the
-//! checker measures both hosts that lead, and [`crate::blame`] selects the old leader. If two leaders overlap for less
-//! than the time limit, the `exclusion` checker reports the overlap instead.
-//!
-//! With `holders = N`, one of the leaders must step down if a host is elected while N others lead.
-//!
-//! Some systems promise that a leader steps down after it has lost contact with the servers, whether or not it has a
-//! successor. For these systems, the time also counts from the loss of contact ([`crate::contact`]).
+//! In a system with leases, this time is the lease. With check-quorum, it is the election timeout (Ongaro's thesis,
+//! section 6.2). It counts from the election of a leader with a higher epoch. Without epochs, it counts while too many
+//! hosts lead, and [`crate::blame`] selects the old leader. For some systems, it also counts while no server can reach
+//! the leader.
 //!
 //! A leader can step down only while its process runs and its clock is correct. The count therefore starts again after
 //! a fault on its host, and after a fault that can deliver a reply late. A slow answer does not show that the process
 //! ran all the time, so only a part of its time counts. If this decides the result, the verdict is unknown.
 //! State of the machine, such as a virtual address, must also end in time while its program is dead or paused.
+
 use crate::blame::{self, Blame};
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::contact::Contact;
-use crate::excuses::{self, Part, Rivals};
+use crate::excuses::{Part, Rivals};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::{Findings, count};
+use crate::overlap::{Crowd, Span, crowds};
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
-use splitbrain_core::belief::ReignInterval;
+use splitbrain_analysis::timeline::{Effect, Place};
 use splitbrain_core::event::Position;
 use splitbrain_core::impairment::{ConnectionMode, Impairment};
-use splitbrain_core::{Action, Anomaly, Body, Event, FaultKind, Guarantee, Name, Nanos, Verdict, name};
+use splitbrain_core::{Anomaly, Body, Event, FaultKind, Guarantee, Name, Nanos, Verdict, name};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::StepDown.name(),
@@ -41,358 +38,296 @@ const TOLERANCE: Nanos = Nanos::millis(500);
 
 #[derive(Default)]
 struct StepDown {
-    contact: Contact,
-    /// Stretches that the next answer of their leader can extend.
-    open: Vec<Stretch>,
-    closed: Vec<Stretch>,
+    /// The answers in each reign. Here and below, a reign is an index in `Beliefs::reigns`.
+    answers: BTreeMap<usize, Vec<Answer>>,
+    /// Times at which the control process was stopped.
+    stalls: Vec<Nanos>,
+    next_report: Nanos,
+    reported: BTreeSet<usize>,
     early: Findings,
 }
 
-/// Answers of an undisturbed leader that had a reason to step down.
-struct Stretch {
-    /// Index of the leader in `Beliefs::reigns`.
+#[derive(Clone, Copy)]
+struct Answer {
+    invoked: Nanos,
+    at: Position,
+}
+
+/// A time in which a leader had to step down.
+struct Duty {
     reign: usize,
-    reason: Reason,
-    first_answer: Position,
-    last_answer: Position,
-    /// Time at which the last answered request was sent.
-    until: Nanos,
-    /// Time between the answers that does not count, because they were slow.
-    skipped: Nanos,
-    is_reported: bool,
+    from: Nanos,
+    to: Nanos,
+    /// The other leaders. Without any, the leader had lost contact with the servers.
+    rivals: Vec<usize>,
+    /// `None` if any of the leaders may be the old one.
+    blame: Option<Blame>,
 }
 
-/// Reason why a leader must step down. The numbers are indexes in `Beliefs::reigns`.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Reason {
-    /// A reign has a higher epoch.
-    Successor(usize),
-    /// Another host leads, and epochs do not show which of the two is the successor.
-    Rival(usize),
-    /// The leader was elected while all permits had holders. It stands for all of these hosts.
-    Surplus,
-    /// The position is the fault that separated the leader from the last server.
-    LostContact(Position),
+/// Answers in a duty, between which nothing has disturbed the leader.
+struct Stretch<'a> {
+    duty: &'a Duty,
+    first: Position,
+    last: Position,
+    duration: Nanos,
+    /// The duration without the time of slow answers.
+    counted: Nanos,
 }
 
-fn bound(state: &State) -> Nanos {
-    state
-        .header
-        .guarantee_time_bound(Guarantee::StepDown)
-        .unwrap_or(Nanos::MAX)
+fn limit(state: &State) -> Nanos {
+    let bound = state.header.guarantee_time_bound(Guarantee::StepDown);
+    bound.unwrap_or(Nanos::MAX) + TOLERANCE
 }
 
-/// Returns the reigns that held all permits at the start of `reign`. If there were more, those that lasted longest.
-fn earlier_holders(reign: usize, state: &State) -> Vec<&ReignInterval> {
+/// Returns the duty of the old leader of `crowd`, or of the first one if none is blamed.
+fn duty_in(crowd: &Crowd<usize>, state: &State) -> Option<Duty> {
     let reigns = state.beliefs.reigns();
-    let is_open = |old: &&ReignInterval| {
-        old.end
-            .as_ref()
-            .is_none_or(|(end, _)| *end > reigns[reign].first_evidence)
-    };
-    let mut holders: Vec<_> = reigns[..reign].iter().filter(is_open).collect();
-    holders.sort_by_key(|old| std::cmp::Reverse(old.definitely_led_until()));
-    holders.truncate(state.shape.holders());
-    holders
+    let mut rivals = crowd.acts();
+    let led_until = rivals.iter().map(|reign| reigns[*reign].definitely_led_until().time);
+    let mut to = led_until.min()?;
+    let mut blame = None;
+    if let [a, b] = rivals[..] {
+        let [a, b] = [&reigns[a], &reigns[b]];
+        blame = blame::old_leader(state, a, b);
+        match a.claim.epoch.to_option().zip(b.claim.epoch.to_option()) {
+            Some((a, b)) if a == b => return None,
+            // A higher epoch stays the reason when its leader is gone.
+            Some(_) => to = Nanos::MAX,
+            None => {}
+        }
+    }
+    let is_old = |span: &Span<usize>| blame.is_none_or(|blame| blame.host == span.host);
+    Some(Duty {
+        reign: rivals.remove(crowd.spans.iter().position(is_old)?),
+        from: crowd.from,
+        to,
+        rivals,
+        blame,
+    })
 }
 
-/// Returns `true` if a fault that `selects` accepts was active between two answers, and had lasted for some time.
-fn is_disturbed(state: &State, from: Nanos, to: Nanos, selects: impl Fn(&LoggedFault) -> bool) -> bool {
-    let mut faults = state.fault_log.faults().iter();
-    faults.any(|fault| fault.is_active_in(from, to) && fault.to.min(to) - fault.from > TOLERANCE && selects(fault))
+/// Returns the times in which no packet of any other server could reach the leader of `reign`. A minority is contact
+/// enough, because the history does not show which servers a leader needs.
+fn duties_without_contact(reign: usize, state: &State) -> Vec<Duty> {
+    let host = state.beliefs.reigns()[reign].host;
+    let others: Vec<_> = state.servers.iter().filter(|server| **server != host).collect();
+    // After a membership change, one of two servers can be a majority.
+    let may_be_majority = others.is_empty() || (state.servers.len() == 2 && others.len() == 1);
+    if may_be_majority || !state.header.promises.iter().any(|promise| promise.from_lost_contact) {
+        return Vec::new();
+    }
+    let periods = state.certain_periods(|faults| {
+        let is_silent = |server: Name| faults.iter().any(|fault| fault.silences(server, host));
+        others.iter().all(|server| is_silent(**server))
+    });
+    let duty = |(from, to)| Duty {
+        reign,
+        from,
+        to,
+        rivals: Vec::new(),
+        blame: Some(Blame { host, why: None }),
+    };
+    periods.into_iter().map(duty).collect()
+}
+
+/// Returns the duties that `reigns` had.
+fn duties(reigns: Vec<usize>, state: &State) -> Vec<Duty> {
+    let span = |index: usize| {
+        let reign = &state.beliefs.reigns()[index];
+        let last_seen = reign.last_answered_operation.map_or(reign.first_evidence, |(_, at)| at);
+        Span {
+            host: reign.host,
+            from: reign.first_evidence.time,
+            to: last_seen.time,
+            act: index,
+        }
+    };
+    let crowds = crowds(reigns.iter().copied().map(span).collect(), state.shape.holders());
+    let of_crowds = crowds.iter().filter_map(|crowd| duty_in(crowd, state));
+    let without_contact = reigns
+        .into_iter()
+        .flat_map(|reign| duties_without_contact(reign, state));
+    of_crowds.chain(without_contact).collect()
 }
 
 /// Returns `true` if `fault` can keep a correct leader on `host` from stepping down.
 fn delays(fault: &LoggedFault, host: Name, state: &State) -> bool {
-    match (&fault.action, fault.action.impairment()) {
+    let Some(place) = state.impacts().path(fault, &[host]) else {
+        return false;
+    };
+    let is_held =
+        matches!(fault.action.impairment(), Some(Impairment::Connection(held)) if held.mode == ConnectionMode::Hold);
+    match fault.effect() {
         // The machine still acts as the leader, so something else than the program must end this.
-        (Action::Signal { .. }, _) if state.header.plan.deploy.signal_outlives_program() => false,
-        (Action::Shape { .. }, _) => excuses::touches(state, fault, &[host]),
+        Effect::LostProcess if state.header.plan.deploy.signal_outlives_program() => false,
+        Effect::BadLinks => true,
         // A connection that is lost at the leader itself is the same as a partition.
-        (action, Some(impairment)) if impairment.kind().family() == FaultKind::Connection => {
-            let holds = matches!(impairment, Impairment::Connection(fault) if fault.mode == ConnectionMode::Hold);
-            excuses::touches(state, fault, &[host]) && (holds || !action.hosts().contains(&host))
-        }
-        (action, _) => action.hosts().contains(&host) && action.cut_links().is_none(),
+        _ if fault.kind == FaultKind::Connection => is_held || place != Place::Host,
+        _ => place == Place::Host,
     }
 }
 
-impl Stretch {
-    /// Returns the last time at which the leader certainly led and certainly had its reason.
-    fn end(&self, state: &State) -> Nanos {
-        match self.reason {
-            Reason::Rival(rival) => self
-                .until
-                .min(state.beliefs.reigns()[rival].definitely_led_until().time),
-            Reason::Surplus => earlier_holders(self.reign, state)
-                .iter()
-                .fold(self.until, |end, old| end.min(old.definitely_led_until().time)),
-            _ => self.until,
-        }
+impl Duty {
+    fn hosts(&self, state: &State) -> Vec<Name> {
+        let reigns = [&self.reign].into_iter().chain(&self.rivals);
+        reigns.map(|reign| state.beliefs.reigns()[*reign].host).collect()
     }
 
-    fn duration(&self, state: &State) -> Nanos {
-        self.end(state) - self.first_answer.time
+    /// Returns `true` if `fault` restarts the count for the leader on `host`.
+    fn is_disturbed_by(&self, fault: &LoggedFault, host: Name, state: &State) -> bool {
+        let hosts = self.hosts(state);
+        // While a rival is paused, the leader can win the election again without a sign.
+        let pauses_rival = self.to != Nanos::MAX
+            && fault.kind == FaultKind::Pause
+            && hosts.iter().any(|rival| fault.action.hosts().contains(rival))
+            && !state.header.plan.deploy.signal_outlives_program();
+        let delays_any = state.shape.holders() > 1 && hosts.iter().any(|rival| delays(fault, *rival, state));
+        fault.is_noticeable(&state.header) && (pauses_rival || delays_any || delays(fault, host, state))
     }
+}
 
-    fn is_too_long(&self, state: &State) -> bool {
-        self.duration(state) - self.skipped > bound(state) + TOLERANCE
-    }
-
-    fn blame(&self, state: &State) -> Option<Blame> {
-        let reigns = state.beliefs.reigns();
-        match self.reason {
-            Reason::Rival(rival) => blame::old_leader(state, &reigns[self.reign], &reigns[rival]),
-            Reason::Surplus => {
-                let holders = earlier_holders(self.reign, state);
-                let blames = holders
-                    .iter()
-                    .filter_map(|old| blame::old_leader(state, old, &reigns[self.reign]));
-                let mut blames = blames.filter(|blame| blame.why.is_some());
-                blames
-                    .next()
-                    .filter(|first| blames.all(|other| other.host == first.host))
-            }
-            _ => Some(Blame {
-                host: reigns[self.reign].host,
-                why: None,
-            }),
-        }
-    }
-
-    /// Returns `false` if the leader of this stretch was the successor.
-    fn may_be_stale(&self, state: &State) -> bool {
-        let host = state.beliefs.reigns()[self.reign].host;
-        self.reason == Reason::Surplus || self.blame(state).is_none_or(|blame| blame.host == host)
-    }
-
+impl Stretch<'_> {
     fn describe(&self, state: &State) -> Fact {
-        let reigns = state.beliefs.reigns();
-        let bound = bound(state);
-        let blame = self.blame(state);
-        let host = reigns[self.reign].host;
-        let mut title = format!("{host} did not step down within {bound}");
-        let mut hosts = vec![host];
-        let (cause, began, other, situation) = match self.reason {
-            Reason::Successor(new) => {
-                let new = &reigns[new];
-                let cause = format!("{} was elected as a successor of {host}", new.host);
-                (cause, new.first_evidence, new.host, "had a successor")
+        let Stretch { duty, first, last, .. } = *self;
+        let hosts = duty.hosts(state);
+        let host = hosts[0];
+        let others = name::format_list(hosts[1..].iter().copied());
+        let bound = limit(state) - TOLERANCE;
+        let holders = state.shape.holders();
+        let title = match duty.blame {
+            _ if duty.rivals.is_empty() => {
+                format!("{host} did not step down within {bound} after it lost contact with the servers")
             }
-            Reason::Rival(rival) => {
-                let own = &reigns[self.reign];
-                let rival = &reigns[rival];
-                let (first, second) = if own.first_evidence < rival.first_evidence {
-                    (own, rival)
-                } else {
-                    (rival, own)
-                };
-                if blame.is_none() {
-                    title = format!("neither {} nor {} stepped down within {bound}", first.host, second.host);
-                }
-                let cause = format!("{} claimed the leadership while {} led", second.host, first.host);
-                (cause, second.first_evidence, rival.host, "had a rival")
-            }
-            Reason::Surplus => {
-                hosts.extend(earlier_holders(self.reign, state).iter().map(|old| old.host));
-                let others = name::format_list(hosts[1..].iter().copied());
-                let holders = state.shape.holders();
-                title = format!("more than {holders} hosts led, and none of them stepped down within {bound}");
-                let cause = format!("{host} took a permit while {others} held all {holders}");
-                (cause, reigns[self.reign].first_evidence, host, "had no free permit")
-            }
-            Reason::LostContact(lost) => {
-                title += " after it lost contact with the servers";
-                (format!("No server could reach {host}"), lost, host, "had no contact")
-            }
+            Some(_) => format!("{host} did not step down within {bound}"),
+            None if holders == 1 => format!("neither {host} nor {others} stepped down within {bound}"),
+            None => format!("more than {holders} hosts led, and none of them stepped down within {bound}"),
         };
-        let first = self.first_answer;
-        let last = self.last_answer;
+        let reigns = duty.rivals.iter().chain([&duty.reign]);
+        let elections = reigns.map(|reign| state.beliefs.reigns()[*reign].first_evidence);
+        let began = elections.max().unwrap_or(first);
         let mut story = vec![
-            format!("{cause} (#{}).", began.index),
+            match duty.rivals.is_empty() {
+                true => format!("No server could reach {host} from {:#} on.", duty.from),
+                false => format!("{others} led beside {host} (#{}).", began.index),
+            },
             format!(
-                "{host} {situation}, but answered as the leader for {} (#{} to #{}).",
-                self.duration(state),
-                first.index,
-                last.index
+                "{host} still answered as the leader for {} (#{} to #{}).",
+                self.duration, first.index, last.index
             ),
         ];
-        story.extend(match blame {
+        story.extend(match duty.blame {
             Some(blame) => blame.sentence(),
             None => Some("The history does not show which of the hosts is the old leader.".into()),
         });
-        hosts.push(other);
-        fact(Guarantee::StepDown, title, story, &[began, first, last], &hosts)
+        fact(Guarantee::StepDown, title, story, &[began, first, last], &hosts).lasting(duty.from, last.time)
     }
 
-    /// Describes the stretch, with the severity that the faults leave.
     fn judge(&self, state: &State) -> Anomaly {
-        let found = self.describe(state);
-        let stale = match self.blame(state) {
-            Some(blame) => vec![blame.host],
-            None => found.hosts.clone(),
-        };
+        let hosts = self.duty.hosts(state);
+        let began = self.first.time;
+        let end = began + self.duration;
         let rivals = Rivals {
-            hosts: found.hosts.clone(),
-            stale,
-            began: self.first_answer.time,
-            noticed: None,
-            is_endless: state.is_at_end(self.end(state), Nanos::ZERO),
+            stale: self.duty.blame.map_or(hosts.clone(), |blame| vec![blame.host]),
+            hosts,
+            began,
+            noticed: Nanos::MAX,
+            is_endless: state.is_at_end(end, Nanos::ZERO),
         };
-        let deadline = rivals.began + bound(state) + TOLERANCE;
-        let end = self.end(state);
         let next = |time: Nanos| {
-            Some(time.max(deadline))
-                .filter(|time| *time <= end)
-                .map(|time| (time, time))
+            let late = time.max(began + limit(state));
+            (late <= end).then_some((late, late))
         };
-        found.judge_parts([Part::Overlap(rivals, Box::new(next))], state)
+        let overlap = Part::Overlap(rivals, Box::new(next));
+        self.describe(state).judge_parts([overlap], state)
     }
 }
 
 impl StepDown {
-    /// Returns each reason for which the leader of `old` must step down.
-    fn reasons(&self, old: &ReignInterval, state: &State) -> Vec<Reason> {
-        let mut reasons = Vec::new();
-        if state.header.promises.iter().any(|promise| promise.from_lost_contact) {
-            reasons.extend(
-                self.contact
-                    .lost_since(old.host, &state.header.hosts)
-                    .map(Reason::LostContact),
-            );
+    /// Returns the stretches of `reign`, which is one of the leaders of `duty`.
+    fn stretches<'a>(&self, duty: &'a Duty, reign: usize, state: &State) -> Vec<Stretch<'a>> {
+        let all = self.answers.get(&reign).map_or(&[][..], Vec::as_slice);
+        let answers = &all[all.partition_point(|answer| answer.at.time < duty.from)..];
+        let in_duty = answers.partition_point(|answer| answer.invoked < duty.to);
+        // Each later answer proves that the leader lasted to the end of the duty.
+        let answers = &answers[..answers.len().min(in_duty + usize::from(!duty.rivals.is_empty()))];
+        if answers.len() < 2 {
+            return Vec::new();
         }
-        if state.shape.holders() > 1 {
-            let others = state
-                .newest_reigns
-                .values()
-                .map(|index| &state.beliefs.reigns()[*index]);
-            let earlier = others.filter(|other| other.end.is_none() && other.first_evidence < old.first_evidence);
-            reasons.extend((earlier.count() >= state.shape.holders()).then_some(Reason::Surplus));
-            return reasons;
-        }
-        let mut successor = None;
-        for &index in state.newest_reigns.values() {
-            let other = &state.beliefs.reigns()[index];
-            let last_seen = other.last_answered_operation.map_or(other.first_evidence, |(_, at)| at);
-            if other.host == old.host {
-            } else if old.claim.epoch.is_none() || other.claim.epoch.is_none() {
-                reasons.extend(other.end.is_none().then_some(Reason::Rival(index)));
-            } else if other.claim.epoch > old.claim.epoch && last_seen > old.first_evidence {
-                successor = Some(successor.map_or(index, |first: usize| first.min(index)));
-            }
-        }
-        reasons.extend(successor.map(Reason::Successor));
-        reasons
-    }
-
-    fn note_answer(&mut self, reign: usize, invoked: Position, at: Position, state: &State) {
-        let reigns = state.beliefs.reigns();
-        let host = reigns[reign].host;
-        let mut reasons = self.reasons(&reigns[reign], state);
-        if reasons.is_empty() && self.open.is_empty() {
-            return;
-        }
-        let is_interrupted = |reason: Reason, since: Nanos| {
-            // While a rival is paused, the leader can win the election again without a sign.
-            let pauses_rival = |fault: &LoggedFault| match reason {
-                Reason::Rival(_) if state.header.plan.deploy.signal_outlives_program() => false,
-                Reason::Rival(rival) => {
-                    fault.kind == FaultKind::Pause && fault.action.hosts().contains(&reigns[rival].host)
-                }
-                Reason::Surplus => earlier_holders(reign, state)
-                    .iter()
-                    .any(|old| delays(fault, old.host, state)),
-                _ => false,
-            };
-            is_disturbed(state, since, at.time, |fault| {
-                delays(fault, host, state) || pauses_rival(fault)
-            })
+        let host = state.beliefs.reigns()[reign].host;
+        let faults = state.fault_log.faults().iter();
+        let faults: Vec<_> = faults
+            .filter(|fault| duty.is_disturbed_by(fault, host, state))
+            .collect();
+        let is_undisturbed = |a: &Answer, b: &Answer| {
+            let [from, to] = [a.at.time, b.at.time];
+            let disturbs =
+                |fault: &&LoggedFault| fault.is_active_in(from, to) && fault.to.min(to) - fault.from > TOLERANCE;
+            !faults.iter().any(disturbs) && !self.stalls.iter().any(|stall| (from..=to).contains(stall))
         };
-        let signal = state.header.plan.deploy.judged_signal();
-        let usual_gap =
-            TOLERANCE + state.header.plan.longest_gap() + signal.and_then(|signal| signal.interval).unwrap_or_default();
-        let has_ended = |stretch: &mut Stretch| {
-            if reigns[stretch.reign].host != host {
-                return reigns[stretch.reign].end.is_some();
+        let plan = &state.header.plan;
+        let interval = plan.deploy.judged_signal().and_then(|signal| signal.interval);
+        let usual_gap = TOLERANCE + plan.longest_gap() + interval.unwrap_or_default();
+        let stretch = |answers: &[Answer]| {
+            let [first, last] = [answers[0], answers[answers.len() - 1]];
+            let duration = last.invoked.min(duty.to) - first.at.time;
+            let slow = answers
+                .windows(2)
+                .map(|pair| pair[1].at.time - pair[0].at.time - usual_gap);
+            Stretch {
+                duty,
+                first: first.at,
+                last: last.at,
+                duration,
+                counted: slow.fold(duration, |rest, slow| rest - slow),
             }
-            let continued = reasons.iter().position(|reason| match (reason, stretch.reason) {
-                (Reason::Successor(_), Reason::Successor(_)) => true,
-                // Between two answers, the leader may have had contact and renewed its lease.
-                (Reason::LostContact(lost), Reason::LostContact(_)) => *lost < stretch.first_answer,
-                (reason, known) => *reason == known,
-            });
-            let continued = continued.filter(|_| stretch.reign == reign);
-            let Some(n) = continued.filter(|_| !is_interrupted(stretch.reason, stretch.last_answer.time)) else {
-                return true;
-            };
-            reasons.swap_remove(n);
-            stretch.skipped += at.time - stretch.last_answer.time - usual_gap;
-            stretch.last_answer = at;
-            stretch.until = stretch.until.max(invoked.time);
-            false
         };
-        let ended = self.open.extract_if(.., has_ended);
-        self.closed
-            .extend(ended.filter(|stretch| stretch.until > stretch.first_answer.time));
-        self.open.extend(reasons.into_iter().map(|reason| Stretch {
-            reign,
-            reason,
-            first_answer: at,
-            last_answer: at,
-            until: at.time,
-            skipped: Nanos::ZERO,
-            is_reported: false,
-        }));
+        answers.chunk_by(is_undisturbed).map(stretch).collect()
     }
 
-    fn stretches(&self) -> impl Iterator<Item = &Stretch> + Clone {
-        self.closed.iter().chain(&self.open)
-    }
-
-    /// Returns `true` if `stretch` is an anomaly. If no host is blamed, both rivals must have led for too long, and
-    /// only the stretch of the earlier one counts.
-    fn is_anomaly(&self, stretch: &Stretch, state: &State) -> bool {
-        let is_mirror = |other: &Stretch, rival| (other.reign, other.reason) == (rival, Reason::Rival(stretch.reign));
-        stretch.is_too_long(state)
-            && match (stretch.reason, stretch.blame(state)) {
-                (Reason::Rival(rival), None) => {
-                    let mut others = self.stretches();
-                    stretch.reign < rival && others.any(|other| is_mirror(other, rival) && other.is_too_long(state))
-                }
-                _ => stretch.may_be_stale(state),
-            }
+    /// Returns `true` if the stretch is too long. If no host is blamed, each must have led for too long.
+    fn is_late(&self, stretch: &Stretch, state: &State) -> bool {
+        let duty = stretch.duty;
+        let is_too_long = |stretch: &Stretch| stretch.counted > limit(state);
+        let is_late_too = |rival: &usize| self.stretches(duty, *rival, state).iter().any(is_too_long);
+        is_too_long(stretch) && (duty.blame.is_some() || duty.rivals.iter().all(is_late_too))
     }
 
     fn report_early(&mut self, state: &State) {
-        let is_new = |stretch: &Stretch| !stretch.is_reported && self.is_anomaly(stretch, state);
-        let Some(n) = self.open.iter().position(is_new) else {
-            return;
-        };
-        let reign = self.open[n].reign;
-        if !self.stretches().any(|other| other.reign == reign && other.is_reported) {
-            self.early.add(self.open[n].describe(state));
+        for duty in duties(state.newest_reigns.values().copied().collect(), state) {
+            let stretches = self.stretches(&duty, duty.reign, state);
+            if let Some(late) = stretches.iter().find(|stretch| self.is_late(stretch, state))
+                && self.reported.insert(duty.reign)
+            {
+                self.early.add(late.describe(state));
+            }
         }
-        self.open[n].is_reported = true;
     }
 }
 
 impl Checker for StepDown {
     fn topics(&self) -> &'static [Topic] {
-        &[Topic::Leader, Topic::Fault]
+        &[Topic::Leader]
     }
 
     fn process_event(&mut self, event: &Event, state: &State) {
-        self.contact.apply_event(event);
         if matches!(event.body, Body::Stalled { .. }) {
-            self.closed.append(&mut self.open);
+            self.stalls.push(event.time);
         }
         let Some(belief) = &state.belief_from_event else { return };
         let newest = state.newest_reigns.get(&belief.host);
         if let (Some(claim), Some(invoked), Some(&reign)) = (belief.leadership_claim(), belief.invoked_at, newest)
             && state.beliefs.reigns()[reign].claim.reign == claim.reign
         {
-            self.note_answer(reign, invoked, belief.recorded_at, state);
-            self.report_early(state);
+            self.answers.entry(reign).or_default().push(Answer {
+                invoked: invoked.time,
+                at: belief.recorded_at,
+            });
+            if event.time >= self.next_report {
+                self.next_report = event.time + limit(state);
+                if state.is_promised_throughout_run(Guarantee::StepDown) {
+                    self.report_early(state);
+                }
+            }
         }
     }
 
@@ -401,19 +336,17 @@ impl Checker for StepDown {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let stale = self.stretches().filter(|stretch| stretch.may_be_stale(state));
-        let longest = stale
-            .clone()
-            .map(|stretch| stretch.duration(state))
-            .max()
-            .unwrap_or_default();
-        let late = self.stretches().filter(|stretch| self.is_anomaly(stretch, state));
-        let mut found: Vec<_> = late.map(|stretch| (stretch.reign, stretch.judge(state))).collect();
+        let reigns = state.beliefs.reigns();
+        let duties = duties((0..reigns.len()).collect(), state);
+        let stretches = duties.iter().flat_map(|duty| self.stretches(duty, duty.reign, state));
+        let stretches: Vec<_> = stretches.collect();
+        let longest = stretches.iter().map(|stretch| stretch.duration).max();
+        let longest = longest.unwrap_or_default();
+        let late = stretches.iter().filter(|stretch| self.is_late(stretch, state));
+        let mut found: Vec<_> = late.map(|late| (late.duty.reign, late.judge(state))).collect();
         // Each reign is reported once.
         found.sort_by_key(|(reign, found)| (*reign, found.rank()));
         found.dedup_by_key(|(reign, _)| *reign);
-        let is_undecided =
-            |stretch: &&Stretch| stretch.duration(state) > bound(state) + TOLERANCE && !stretch.is_too_long(state);
         let summary = match (found.len() as u64, longest) {
             (0, Nanos::ZERO) => "no healthy old leader continued to lead".to_string(),
             (0, longest) => format!("old leaders continued for up to {longest}"),
@@ -422,17 +355,17 @@ impl Checker for StepDown {
                 count(n, "old leader", "old leaders")
             ),
         };
-        let mut verdict = match stale.clone().find(is_undecided) {
+        let is_undecided = |stretch: &&Stretch| (stretch.counted..stretch.duration).contains(&limit(state));
+        let mut verdict = match stretches.iter().find(is_undecided) {
             Some(slow) if found.is_empty() => {
                 let why = format!(
                     "{} continued to lead for {}, but answered so slowly that it may have had no time to step down: \
                      reduce the load of the machine",
-                    state.beliefs.reigns()[slow.reign].host,
-                    slow.duration(state)
+                    reigns[slow.duty.reign].host, slow.duration
                 );
                 state.no_evidence_verdict(CHECKER.name, Guarantee::StepDown, &why)
             }
-            None if state.beliefs.reigns().len() == 1 && self.stretches().next().is_none() => {
+            None if reigns.len() == 1 && stretches.is_empty() => {
                 Verdict::not_applicable(CHECKER.name, "no leader was replaced")
             }
             _ => Verdict::new(
@@ -441,9 +374,8 @@ impl Checker for StepDown {
                 found.into_iter().map(|(_, found)| found).collect(),
             ),
         };
-        verdict
-            .measurements
-            .push(figure("longest step-down", longest.as_secs_f64(), "s"));
+        let longest = figure("longest step-down", longest.as_secs_f64(), "s");
+        verdict.measurements.push(longest);
         verdict
     }
 }

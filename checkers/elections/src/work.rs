@@ -20,6 +20,7 @@ use crate::excuses::{self, Part, Rivals};
 use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::{count, describe_duration};
+use crate::overlap::{Span, crowds};
 use crate::state::{State, StrongEvidence};
 use splitbrain_analysis::activity::{Line, Shift};
 use splitbrain_core::belief::ReignInterval;
@@ -151,12 +152,13 @@ impl<'a> Overlap<'a> {
                 stale: hosts.clone(),
                 hosts,
                 began,
-                noticed: None,
+                noticed: Nanos::MAX,
                 is_endless: false,
             },
         };
         let stale = self.shifts().filter(|shift| rivals.stale.contains(&shift.host));
-        rivals.noticed = stale.filter_map(|shift| Some(shift.deposed?.0.time)).max();
+        let step_downs = stale.filter_map(|shift| Some(shift.deposed?.0.time));
+        rivals.noticed = step_downs.max().unwrap_or(Nanos::MAX);
         rivals.is_endless = self.lasts(state);
         rivals
     }
@@ -245,17 +247,18 @@ impl<'a> Overlap<'a> {
     }
 }
 
-/// Finds all overlaps of more than `holders` shifts. The shifts must be ordered by their first lines.
+/// Finds all overlaps of more than `holders` shifts.
 fn overlaps<'a>(shifts: &[Shift<'a>], holders: usize) -> Vec<Overlap<'a>> {
-    let mut found = Vec::new();
-    let mut open = Vec::<Shift>::new();
-    for &new in shifts {
-        open.retain(|old| old.lines.last().is_some_and(|last| last.at > new.lines[0].at));
-        open.sort_by_key(|old| old.lines.last().map(|last| last.at));
-        found.extend(open.windows(holders).filter_map(|old| Overlap::of(old, &[new])));
-        open.push(new);
-    }
-    found
+    let span = |&shift: &Shift<'a>| Span {
+        host: shift.host,
+        from: shift.lines[0].at.time,
+        to: shift.lines[shift.lines.len() - 1].at.time,
+        act: shift,
+    };
+    let crowds = crowds(shifts.iter().map(span).collect(), holders);
+    let shifts = crowds.iter().map(|crowd| crowd.acts());
+    let proven = shifts.filter_map(|shifts| Overlap::of(&shifts[..holders], &shifts[holders..]));
+    proven.collect()
 }
 
 impl Checker for Work {

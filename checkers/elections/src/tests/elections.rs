@@ -264,25 +264,6 @@ fn what_is_too_much_to_keep_is_counted() {
 }
 
 #[test]
-fn the_story_of_a_split_brain_tells_what_fencing_did() {
-    let believers = "10 n1 elected 1/1; 40 n2 elected 2/1; 50..60 n1 leads 1/1; 70..80 n2 leads 2/1";
-    let check = |writes: &str, expected: &str| {
-        let v = verdict(&header(), "exclusion", &format!("{believers}; {writes}"));
-        let story = &v.anomalies[0].explanation;
-        assert_eq!(story.len(), 3, "{story:#?}");
-        assert!(story[2].ends_with(expected), "{story:#?}");
-    };
-    check(
-        "45 refused t1 h2 v1 n1; 46 refused t1 h2 v2 n1",
-        "The storage rejected all stale writes of n1 (2).",
-    );
-    check(
-        "44 stored 1 t2 v9 base0 n2; 45 stored 2 t1 v1 base0 n1",
-        "The storage accepted all stale writes of n1 (1).",
-    );
-}
-
-#[test]
 fn a_reign_ends_where_it_is_known_to_be_over() {
     let check = |text: &str, ends: &[Option<u64>]| {
         let mut beliefs = Beliefs::default();

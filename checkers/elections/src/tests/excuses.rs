@@ -81,6 +81,17 @@ fn a_pause_explains_no_more_than_its_duration() {
 }
 
 #[test]
+fn a_wrong_clock_explains_no_more_than_its_error() {
+    let judged = |error: &str, expected| {
+        let skew = fault(1, &format!("clock n1 -{error}"), 9000, 10_500);
+        check(&[Clock], &skew, (10_000, 11_900), expected)
+    };
+    judged("2s", ValidWithHazards);
+    judged("300ms", Invalid);
+    judged("2ms", Invalid);
+}
+
+#[test]
 fn a_fault_at_another_time_or_on_the_successor_excuses_nothing() {
     for (what, from, to) in [
         ("pause n1", 5000, 8000),

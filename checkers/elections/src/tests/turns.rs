@@ -44,8 +44,7 @@ fn turn(host: &str, from: u64, to: u64) -> String {
     read(host, from, json!({})) + &write(host, to, json!({}))
 }
 
-#[track_caller]
-fn check_with(promises: Value, text: &str, validity: Validity, words: &str) {
+fn header_with(mut deploy: Value) -> Header {
     let mut header = holds(Guarantee::ExclusiveWork, Holds::Unless(vec![FaultKind::Pause]));
     header.hosts = ["n1", "n2", "s1", "s2"]
         .map(|host| HostSpec {
@@ -61,10 +60,16 @@ fn check_with(promises: Value, text: &str, validity: Validity, words: &str) {
     for promise in &mut header.promises {
         promise.failure_timeout = promise.failure_timeout.and(Some(Nanos::secs(3)));
     }
-    let deploy = json!({"shape": "turns", "failure-timeout": "3s", "promises": promises,
-        "candidate": {"observe": {"begins": "SELECT", "writes": "INSERT"}}});
+    deploy["shape"] = json!("turns");
+    deploy["failure-timeout"] = json!("3s");
     header.plan.deploy = serde_json::from_value(deploy).unwrap();
-    let found = verdict(&header, "exclusive-work", text);
+    header
+}
+
+#[track_caller]
+fn check_with(promises: Value, text: &str, validity: Validity, words: &str) {
+    let deploy = json!({"promises": promises, "candidate": {"observe": {"begins": "SELECT", "writes": "INSERT"}}});
+    let found = verdict(&header_with(deploy), "exclusive-work", text);
     assert_eq!(found.validity, validity, "{found:#?}");
     assert!(format!("{found:?}").contains(words), "{found:#?}");
 }
@@ -190,4 +195,25 @@ fn a_write_that_is_under_way_when_its_lock_ends_may_be_late() {
         check(&text(end), ValidWithHazards, "may have overlapped");
     }
     check(&text("4110 s1 lock released n1 by n1;"), Valid, "");
+}
+
+#[test]
+fn an_invariant_does_not_judge_the_turns() {
+    let deploy = json!({"invariants": {"alive": {"command": "true"}}, "candidate": {"observe": {"writes": "INSERT"}}});
+    let text = write("n1", 100, json!({})) + &write("n2", 200, json!({}));
+    let found = verdict(&header_with(deploy), "exclusive-work", &text);
+    assert_eq!(found.validity, Unknown, "{found:?}");
+    assert!(found.summary.contains("add begins"), "{found:?}");
+}
+
+#[test]
+fn a_fault_explains_an_early_turn_only_by_its_own_size() {
+    let header = header_with(json!({"period": "20s", "candidate": {"observe": {"writes": "INSERT"}}}));
+    let judged = |until: u64| {
+        let turns = [("n1", 100), ("n1", 20_100), ("n1", 40_100), ("n2", 43_000)];
+        let writes = turns.map(|(host, at)| write(host, at, json!({}))).concat();
+        let pause = format!("33000..33000 fault 1 pause n2; {until}..{until} heal 1 resume n2;");
+        verdict(&header, "period", &(writes + &pause)).validity
+    };
+    assert_eq!([42_900, 34_000].map(judged), [ValidWithHazards, Invalid]);
 }

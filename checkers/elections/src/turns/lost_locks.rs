@@ -8,15 +8,14 @@
 //! - It *breaks* the lock: it stops its server, moves a clock, or resets the connection of its session.
 //! - It holds up the turn for a good part of the lease.
 //! - It holds up the write for so long that the program gives up, and releases the lock.
-use crate::excuses::touches;
-use crate::fault_sizes::is_of_network;
 use crate::state::State;
 use splitbrain_analysis::activity::Turn;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_analysis::grants::Grant;
+use splitbrain_analysis::timeline::Effect;
 use splitbrain_core::event::Position;
 use splitbrain_core::witness::LockChange;
-use splitbrain_core::{Action, FaultKind, Name, Nanos};
+use splitbrain_core::{FaultKind, Name, Nanos};
 use std::collections::BTreeMap;
 
 /// Time by which a witness can see an end late, beyond the age that it reports.
@@ -56,12 +55,14 @@ pub(super) fn lingers_until(fault: &LoggedFault) -> Nanos {
 /// Returns `true` if `fault` can at once end a lock on `server`, or on any server if this is unknown.
 fn breaks(fault: &LoggedFault, server: Option<Name>, turn: &Turn) -> bool {
     let hits_server = |host: &Name| server.map_or(*host != turn.host, |server| server == *host);
-    match fault.action.step_fault() {
-        Some(step) => !step.disturbance.is_hold(),
-        None if is_of_network(&fault.action) => !matches!(fault.action, Action::Shape { .. }),
-        None if matches!(fault.kind, FaultKind::Pause | FaultKind::Cpu) => false,
-        None => {
-            matches!(fault.kind, FaultKind::Clock | FaultKind::Command) || fault.action.hosts().iter().any(hits_server)
+    match fault.effect() {
+        Effect::CaughtRequest => fault.action.step_fault().is_none_or(|step| !step.disturbance.is_hold()),
+        Effect::Pause | Effect::BadLinks => false,
+        Effect::Clock => true,
+        effect if effect.is_of_network() => true,
+        _ => {
+            fault.kind == FaultKind::Command
+                || (fault.size() == Nanos::MAX && fault.action.hosts().iter().any(hits_server))
         }
     }
 }
@@ -99,12 +100,16 @@ impl<'a> LostLocks<'a> {
         }
     }
 
+    fn reaches(&self, fault: &LoggedFault, turn: &Turn) -> bool {
+        fault.is_noticeable(&self.state.header) && self.state.impacts().path(fault, &[turn.host]).is_some()
+    }
+
     /// Returns the lock that a fault has ended during `turn`, whose key is `key`, before the time `until`.
     pub fn during(&self, key: &str, turn: &Turn, until: Nanos) -> Option<(Loss<'a>, &'a LoggedFault)> {
         let until = until.min(turn.end.latest);
         let faults = self.state.fault_log.faults().iter();
         let near = faults.filter(|fault| fault.from <= until && turn.since_of_key <= lingers_until(fault));
-        let near: Vec<_> = near.filter(|fault| touches(self.state, fault, &[turn.host])).collect();
+        let near: Vec<_> = near.filter(|fault| self.reaches(fault, turn)).collect();
         let first = near.first()?.from.max(turn.since_of_key.min(turn.since));
         let began = turn.begin.as_ref().unwrap_or(&turn.end).earliest;
         let is_own = |loss: &Loss| {
@@ -158,12 +163,14 @@ impl<'a> LostLocks<'a> {
         if stops_holder || loss.latest < from || lingers_until(fault) < loss.earliest {
             return false;
         }
-        let delay = loss.latest.min(lingers_until(fault)) - from.max(loss.granted);
+        let delay = (loss.latest.min(lingers_until(fault)) - from.max(loss.granted)).min(fault.size() * 2);
         // A lock in the transaction of the write ends with the commit.
         let is_apart = turn.write.as_ref().is_some_and(|write| write.to != loss.server);
         let has_given_up = turn.sent + LAG <= loss.earliest && loss.latest <= turn.end.latest;
         match loss.change {
-            LockChange::Expired => fault.kind == FaultKind::Clock || delay * 4 >= loss.lease,
+            LockChange::Expired => {
+                (fault.kind == FaultKind::Clock && fault.size() * 4 >= loss.lease) || delay * 4 >= loss.lease
+            }
             LockChange::Released => has_given_up,
             _ => breaks(fault, loss.server, turn) || delay * 5 >= loss.lease * 3 || (is_apart && has_given_up),
         }
@@ -182,7 +189,7 @@ impl<'a> LostLocks<'a> {
             let delay = turn.end.latest.min(lingers_until(fault)) - from.max(fault.from);
             let is_during = (began..=turn.end.latest).contains(&fault.from);
             let is_enough = delay * 5 > lease * 3 || (is_during && breaks(fault, None, turn));
-            is_enough && touches(self.state, fault, &[turn.host])
+            is_enough && self.reaches(fault, turn)
         };
         let fault = self.state.fault_log.faults().iter().find(would_end)?;
         let can_be_own = |grant: &Grant| {

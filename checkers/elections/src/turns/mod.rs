@@ -3,25 +3,23 @@
 //! [`overlaps`] finds the turns that overlap, and [`lost_locks`] their only excuse.
 //!
 //! **Period.** A turn is early if less than half of the period has certainly passed since the previous one. If a fault
-//! has delayed a replica or broken off the previous turn, the early one may be late work, or a retry. After a late
-//! turn, it may catch up with a fixed rate.
+//! has delayed a replica by as much, or broken off the previous turn, the early one may be late work, or a retry. After
+//! a late turn, it may catch up with a fixed rate.
 
 mod lost_locks;
 mod overlaps;
 
 use crate::checker::{AtEnd, CheckerInfo};
-use crate::excuses::touches;
 use crate::facts::fact;
-use crate::fault_sizes::is_of_network;
 use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::table::Kind;
 use lost_locks::LostLocks;
 use splitbrain_analysis::activity::Turn;
-use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_analysis::timeline::Impact;
 use splitbrain_core::writes::WriteOutcome;
-use splitbrain_core::{FaultKind, Guarantee, Name, Nanos, Validity, Verdict};
+use splitbrain_core::{Guarantee, Nanos, Validity, Verdict};
 
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
@@ -64,16 +62,6 @@ fn tell_end(turn @ Turn { host, end, .. }: &Turn) -> String {
     }
 }
 
-/// Returns the faults that can have held up `host` at some time from `from` to `to`.
-fn delays(host: Name, from: Nanos, to: Nanos, state: &State) -> impl Iterator<Item = &LoggedFault> {
-    state.fault_log.faults().iter().filter(move |fault| {
-        let hits_other = !fault.action.hosts().contains(&host);
-        let stops = matches!(fault.kind, FaultKind::Kill | FaultKind::Terminate);
-        let slows = is_of_network(&fault.action) || matches!(fault.kind, FaultKind::Pause | FaultKind::Cpu);
-        (slows || (stops && hits_other)) && fault.is_active_in(from, to) && touches(state, fault, &[host])
-    })
-}
-
 fn alone(state: &State) -> Verdict {
     let deploy = &state.header.plan.deploy;
     let locks = LostLocks::of(state);
@@ -83,7 +71,9 @@ fn alone(state: &State) -> Verdict {
         judged += turns.iter().filter(|turn| turn.outcome() == WriteOutcome::Ok).count() as u64;
         found.search(key, &turns, &locks, state);
     }
-    let has_other_checks = deploy.period.is_some() || !deploy.invariants.is_empty() || state.shape.has_jobs();
+    // An invariant judges the turns that the run causes with its load, but none of those that it only observes.
+    let is_judged_by_data = !deploy.invariants.is_empty() && (deploy.load.is_some() || !state.shape.has_job_lines());
+    let has_other_checks = deploy.period.is_some() || state.shape.has_jobs() || is_judged_by_data;
     let why = match deploy.begin_pattern() {
         _ if judged > 0 => {
             let broken = found.proven;
@@ -111,17 +101,19 @@ fn alone(state: &State) -> Verdict {
     state.no_evidence_verdict(ALONE.name, Guarantee::ExclusiveWork, &why)
 }
 
-/// Returns `true` if a fault explains that `next` follows `first` soon.
-fn is_disturbed(first: &Turn, next: &Turn, period: Nanos, state: &State) -> bool {
+/// Returns `true` if a fault is large enough to explain that `next` follows `first` too soon by `earliness`.
+fn is_disturbed(first: &Turn, next: &Turn, earliness: Nanos, state: &State) -> bool {
     let from = first.end.earliest;
-    let to = next.end.latest;
-    let breaks_off = |fault: &LoggedFault| match fault.kind {
-        FaultKind::Clock => fault.is_active_in(from - period, to),
-        _ => fault.is_active_in(from, to) && touches(state, fault, &[first.host]),
+    let period = state.header.plan.deploy.period.unwrap_or_default();
+    let explains = |Impact { fault, .. }: &Impact| {
+        // A replica that starts again must wait for its turn, unless the kill has broken off its previous one.
+        let is_restart = fault.kills() && !fault.action.hosts().iter().any(|host| state.impacts().is_server(*host));
+        let breaks_off = from <= fault.to && fault.action.hosts().contains(&first.host);
+        fault.size() >= earliness && fault.is_noticeable(&state.header) && (!is_restart || breaks_off)
     };
-    let mut replicas = state.header.hosts.iter().filter(|host| host.accepts_operations);
-    replicas.any(|replica| delays(replica.name, from - period, to, state).next().is_some())
-        || state.fault_log.faults().iter().any(breaks_off)
+    let replicas: Vec<_> = state.observed_hosts().collect();
+    let impacts = state.impacts().on(&replicas, from - period, next.end.latest);
+    impacts.iter().any(explains)
 }
 
 fn period(state: &State) -> Verdict {
@@ -149,10 +141,12 @@ fn period(state: &State) -> Verdict {
             let evidence = [first.end.at, next.end.at];
             let found = fact(Guarantee::Period, of_key(key, title), story, &evidence, &[host, other]);
             of_one_host += u64::from(host == other);
-            findings.add(match catches_up || is_disturbed(first, next, period, state) {
-                true => found.of_kind(Kind::DisturbedTurn),
-                false => found,
-            });
+            findings.add(
+                match catches_up || is_disturbed(first, next, Nanos(period.0 / 2) - gap, state) {
+                    true => found.of_kind(Kind::DisturbedTurn),
+                    false => found,
+                },
+            );
         }
     }
     if gaps == 0 {

@@ -12,6 +12,7 @@ use super::lost_locks::{LostLocks, lingers_until};
 use super::{of_key, tell_end};
 use crate::facts::{Fact, fact, name_of};
 use crate::findings::Findings;
+use crate::overlap::{Span, crowds};
 use crate::state::State;
 use crate::table::Kind;
 use splitbrain_analysis::activity::{Mark, Turn};
@@ -24,7 +25,7 @@ const ARRIVAL: Nanos = Nanos::millis(20);
 
 /// The time in which a turn is open.
 #[derive(Clone, Copy)]
-struct Span<'a> {
+struct Opening<'a> {
     turn: &'a Turn,
     from: Nanos,
     to: Nanos,
@@ -68,7 +69,7 @@ fn is_conditional(turn: &Turn) -> bool {
     change.is_some_and(WriteChange::is_conditional)
 }
 
-fn proven_span<'a>(turn: &'a Turn, state: &State) -> Span<'a> {
+fn proven_span<'a>(turn: &'a Turn, state: &State) -> Opening<'a> {
     let snapshot = turn.begin.as_ref().and_then(|begin| snapshot_of(begin, state));
     let from = match snapshot.filter(|(_, is_known)| *is_known && ignores_snapshot(turn)) {
         // A statement takes its snapshot before it waits for a lock.
@@ -82,7 +83,7 @@ fn proven_span<'a>(turn: &'a Turn, state: &State) -> Span<'a> {
         }
         None => turn.begin.as_ref().unwrap_or(&turn.end).latest,
     };
-    Span {
+    Opening {
         turn,
         from: from.min(turn.end.latest),
         to: turn.visible_from(),
@@ -90,7 +91,7 @@ fn proven_span<'a>(turn: &'a Turn, state: &State) -> Span<'a> {
     }
 }
 
-fn possible_span<'a>(key: &str, turn: &'a Turn, locks: &LostLocks, state: &State) -> Option<Span<'a>> {
+fn possible_span<'a>(key: &str, turn: &'a Turn, locks: &LostLocks, state: &State) -> Option<Opening<'a>> {
     let mut span = proven_span(turn, state);
     if is_conditional(turn) {
         return (turn.outcome() == WriteOutcome::Ok).then_some(span);
@@ -115,24 +116,29 @@ fn possible_span<'a>(key: &str, turn: &'a Turn, locks: &LostLocks, state: &State
     Some(span)
 }
 
-/// Returns each span with the first one that it overlaps among those that close no later.
-fn pairs(mut spans: Vec<Span>, is_wanted: fn(&Span, &Span) -> bool) -> Vec<[Span; 2]> {
-    spans.sort_by_key(|span| span.to);
-    let database = |span: &Span| span.turn.write.as_ref().and_then(|write| write.database.clone());
-    let with_rival = |(n, own): (usize, &Span<'_>)| {
-        let earlier = &spans[..n];
-        let first = earlier.partition_point(|other| other.to <= own.from);
-        let rival = earlier[first..].iter().position(|other| {
-            other.turn.host != own.turn.host
-                && other.from < own.to
-                && is_wanted(own, other)
-                && database(own)
-                    .zip(database(other))
-                    .is_none_or(|(own, other)| own == other)
-        })?;
-        Some([spans[n], spans[first + rival]])
-    };
-    spans.iter().enumerate().filter_map(with_rival).collect()
+/// Returns each opening with the first one that it overlaps among those that close no later.
+fn pairs<'a>(
+    openings: impl Iterator<Item = Opening<'a>>,
+    is_wanted: fn(&[Opening; 2]) -> bool,
+) -> Vec<[Opening<'a>; 2]> {
+    let spans = openings.map(|opening| Span {
+        host: opening.turn.host,
+        from: opening.from,
+        to: opening.to,
+        act: opening,
+    });
+    let database = |opening: &Opening<'a>| opening.turn.write.as_ref()?.database.as_ref();
+    let mut pairs = Vec::new();
+    for crowd in crowds(spans.collect(), 1) {
+        let [a, b] = [crowd.spans[0].act, crowd.spans[1].act];
+        let pair = if a.to > b.to { [a, b] } else { [b, a] };
+        if is_wanted(&pair) && database(&a).zip(database(&b)).is_none_or(|(a, b)| a == b) {
+            pairs.push(pair);
+        }
+    }
+    pairs.sort_by_key(|[own, other]| (own.to, other.to));
+    pairs.dedup_by_key(|[own, _]| own.turn.end.at);
+    pairs
 }
 
 fn tell_begin(turn: &Turn, state: &State) -> Option<String> {
@@ -150,7 +156,7 @@ fn tell_begin(turn: &Turn, state: &State) -> Option<String> {
     })
 }
 
-fn describe(key: &str, [own, other]: &[Span; 2], state: &State) -> Fact {
+fn describe(key: &str, [own, other]: &[Opening; 2], state: &State) -> Fact {
     let turns = [own.turn, other.turn];
     let [host, rival] = turns.map(|turn| turn.host);
     let title = match &other.turn.end {
@@ -176,10 +182,10 @@ fn describe(key: &str, [own, other]: &[Span; 2], state: &State) -> Fact {
 impl Found {
     pub fn search(&mut self, key: &str, turns: &[Turn], locks: &LostLocks, state: &State) {
         let accepted = turns.iter().filter(|turn| turn.outcome() == WriteOutcome::Ok);
-        let proven = pairs(accepted.map(|turn| proven_span(turn, state)).collect(), |_, _| true);
+        let proven = pairs(accepted.map(|turn| proven_span(turn, state)), |_| true);
         self.proven += proven.len() as u64;
-        let is_new = |pair: &[Span; 2]| {
-            let is_known = |span: &Span| proven.iter().flatten().any(|known| std::ptr::eq(known.turn, span.turn));
+        let is_new = |pair: &[Opening; 2]| {
+            let is_known = |span: &Opening| proven.iter().flatten().any(|known| std::ptr::eq(known.turn, span.turn));
             !pair.iter().filter(|span| span.doubt.is_some()).all(is_known)
         };
         let mut is_broken = false;
@@ -191,7 +197,7 @@ impl Found {
         }
         let open = turns.iter().filter(|turn| turn.outcome() != WriteOutcome::Fail);
         let spans = open.filter_map(|turn| possible_span(key, turn, locks, state));
-        for pair in pairs(spans.collect(), |own, other| own.doubt.or(other.doubt).is_some()) {
+        for pair in pairs(spans, |[own, other]| own.doubt.or(other.doubt).is_some()) {
             if is_new(&pair) {
                 self.add(key, &pair, locks, state);
             }
@@ -199,7 +205,7 @@ impl Found {
     }
 
     /// Returns `true` if the overlap is proven, and has no excuse.
-    fn add(&mut self, key: &str, pair: &[Span; 2], locks: &LostLocks, state: &State) -> bool {
+    fn add(&mut self, key: &str, pair: &[Opening; 2], locks: &LostLocks, state: &State) -> bool {
         let [own, other] = pair.map(|span| span.turn);
         let mut found = describe(key, pair, state);
         let promise = state.header.plan.deploy.promises.get(&Guarantee::ExclusiveWork);

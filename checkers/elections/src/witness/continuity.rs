@@ -21,7 +21,7 @@ use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::event::Position;
-use splitbrain_core::witness::{LockChange, LockEvent, LockServer};
+use splitbrain_core::witness::{LockChange, LockEvent};
 use splitbrain_core::{Anomaly, FaultKind, Guarantee, Nanos, Verdict};
 use std::collections::BTreeMap;
 
@@ -103,12 +103,10 @@ impl Gap<'_> {
 
     /// A program can compare the expiry in a row with another clock than the witness does.
     fn may_be_skew(&self, state: &State) -> bool {
-        let server = state.grants.witnesses()[&self.before.grant.server].last.server;
         let is_skew = |fault: &LoggedFault| {
             fault.kind == FaultKind::Clock && fault.is_active_in(began(self.before.grant), self.end.0.time)
         };
-        matches!(server, LockServer::Postgres | LockServer::MySql | LockServer::MongoDb)
-            && state.fault_log.faults().iter().any(is_skew)
+        state.grants.is_in_table(self.before.grant) && state.fault_log.faults().iter().any(is_skew)
     }
 
     /// Returns `true` if the leader had both grants, and meant to keep the lock. A second grant without a holder is

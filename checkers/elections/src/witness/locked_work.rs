@@ -234,7 +234,7 @@ impl Trespass<'_> {
             hosts: vec![*host, *rival],
             stale: vec![*host],
             began: granted,
-            noticed: None,
+            noticed: Nanos::MAX,
             is_endless: state.is_at_end(last, state.activity.work.rhythm.overdue()),
         };
         found.judge_parts([Part::Overlap(rivals, Box::new(next))], state)
