@@ -5,9 +5,10 @@
 //! that stays, because no majority can have voted for it.
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::notice_time;
-use crate::facts::{Fact, fact};
+use crate::facts::Fact;
 use crate::findings::count;
 use crate::state::State;
+use crate::story::{sentence, tell};
 use crate::table::Kind;
 use splitbrain_core::belief::{ReignEndReason, ReignInterval};
 use splitbrain_core::failover::separates;
@@ -49,7 +50,7 @@ fn in_minority(reign: &ReignInterval, (from, to): (Nanos, Nanos), state: &State)
     let elected = reign.first_evidence;
     let last = reign.definitely_led_until();
     let notice = notice_time(state);
-    let lacks = format!("{host} reached no majority from {from:#} to {to:#}.");
+    let lacks = format!("{host} reached no majority from {from:#} to {to:#}");
     let lag = MIN_LAG.max(Nanos(state.header.failure_timeout().0 / 2));
     // Work that pauses and goes on looks like a new reign.
     let led_before = |own: &ReignInterval| {
@@ -58,18 +59,15 @@ fn in_minority(reign: &ReignInterval, (from, to): (Nanos, Nanos), state: &State)
     let is_new = !crate::has_only_work(&state.header) || !state.beliefs.reigns().iter().any(led_before);
     if is_new && (from + lag..to).contains(&elected.time) {
         let title = format!("{host} became the leader without a majority");
-        let story = vec![
-            lacks,
-            format!("It began to lead at {:#} (#{}).", elected.time, elected.index),
-        ];
-        return Some(fact(Guarantee::Quorum, title, story, &[elected], &[host]));
+        let began = format!("{lacks}, and began to lead at {:#}", elected.time);
+        return Some(tell(Guarantee::Quorum, title, [sentence(elected, host, began)]));
     }
     let since = from.max(elected.time);
     let time = last.time.min(to) - since;
     (time > notice + MIN_LAG && !state.step_downs.is_in_doubt(Guarantee::StepDown)).then(|| {
         let title = format!("{host} went on as the leader for {time} without a majority");
-        let story = vec![lacks, format!("It led from #{} to #{}.", elected.index, last.index)];
-        let found = fact(Guarantee::Quorum, title, story, &[elected, last], &[host]);
+        let led = sentence(last, host, format!("{lacks}, and led")).since(Some(elected));
+        let found = tell(Guarantee::Quorum, title, [led]);
         found
             .of_kind(Kind::MinorityReign)
             .lasting(since + Nanos(1), since + time)
@@ -98,19 +96,20 @@ fn resumption(reign: &ReignInterval, state: &State) -> Option<Fact> {
     (is_calm && !is_newer && claim.time < restart + notice && !state.step_downs.is_in_doubt(Guarantee::StepDown)).then(
         || {
             let title = format!("{host} resumed its role after its restart, beside {}", successor.host);
-            let story = vec![
-                format!(
-                    "{} was elected while {host} was down (#{}).",
-                    successor.host, successor.first_evidence.index
+            let rival = successor.host;
+            let story = [
+                sentence(
+                    successor.first_evidence,
+                    rival,
+                    format!("{rival} was elected while {host} was down"),
                 ),
-                format!(
-                    "{host} led {} after its restart (#{}).",
-                    claim.time - restart,
-                    claim.index
+                sentence(
+                    claim,
+                    host,
+                    format!("{host} led {} after its restart", claim.time - restart),
                 ),
             ];
-            let evidence = [successor.first_evidence, claim];
-            let found = fact(Guarantee::Quorum, title, story, &evidence, &[host, successor.host]);
+            let found = tell(Guarantee::Quorum, title, story);
             found.lasting(claim.time, claim.time)
         },
     )

@@ -12,7 +12,7 @@
 
 use crate::blame::{self, Blame};
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses::{Part, Rivals};
+use crate::excuses::{Part, Rivals, notice_time};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::{Findings, count};
@@ -28,7 +28,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::StepDown.name(),
     about: "an old leader steps down within the promised time",
-    applies: |header| header.guarantee_time_bound(Guarantee::StepDown).is_some(),
+    applies: |header| {
+        header.guarantee_time_bound(Guarantee::StepDown).is_some() || crate::is_promised(header, Guarantee::StepDown)
+    },
     new: || Box::<StepDown>::default(),
 };
 
@@ -74,9 +76,10 @@ struct Stretch<'a> {
     counted: Nanos,
 }
 
+/// A promise without a time allows two leaders for as long as the system may have none.
 fn limit(state: &State) -> Nanos {
     let bound = state.header.guarantee_time_bound(Guarantee::StepDown);
-    bound.unwrap_or(Nanos::MAX) + TOLERANCE
+    bound.unwrap_or_else(|| notice_time(state)) + TOLERANCE
 }
 
 /// Returns the duty of the old leader of `crowd`, or of the first one if none is blamed.

@@ -17,11 +17,11 @@
 use crate::blame;
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses::{self, Part, Rivals};
-use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::{count, describe_duration};
 use crate::overlap::{Span, crowds};
 use crate::state::{State, StrongEvidence};
+use crate::story::{sentence, tell};
 use splitbrain_analysis::activity::{Line, Shift};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
@@ -198,34 +198,18 @@ impl<'a> Overlap<'a> {
         };
         let is_of_writes = proof[0].1.is_write;
         let units = if is_of_writes { "writes" } else { "lines" };
-        let mut story = vec![match state.shape.follows_writes() {
-            true => format!("{names} wrote alternately."),
-            false => format!("{names} worked alternately, and {none} was elected between its own two {units}."),
-        }];
-        story.extend(proof.iter().map(|(shift, line)| line.sentence(shift.host)));
-        if crate::has_only_work(&state.header)
-            && state
-                .fault_log
-                .faults()
-                .iter()
-                .all(|fault| fault.from > self.interval().0)
-        {
-            story.push(
-                "If any replica may work, but one at a time, set shape = \"turns\": see `splitbrain man turns`.".into(),
-            );
-        }
-        let mut evidence: Vec<_> = proof.iter().map(|(_, line)| line.at).collect();
-        let mut deposed = proof[hosts.len()..].iter().filter_map(|(shift, line)| {
+        let lines = proof
+            .iter()
+            .map(|(shift, line)| sentence(line.at, shift.host, line.describe(shift.host)));
+        let step_down = proof[hosts.len()..].iter().find_map(|(shift, line)| {
             let (at, why) = shift.deposed.filter(|(at, _)| *at < line.at)?;
-            Some((shift.host, at, why))
+            let host = shift.host;
+            Some(sentence(
+                *at,
+                host,
+                format!("{host} stepped down, but continued to work: '{why}'"),
+            ))
         });
-        if let Some((host, at, why)) = deposed.next() {
-            story.push(format!(
-                "{host} stepped down, but continued to work: '{why}' (#{}).",
-                at.index
-            ));
-            evidence.push(*at);
-        }
         let signal = state.header.plan.deploy.judged_signal();
         let pattern = signal.and_then(|signal| signal.work.as_deref()).unwrap_or_default();
         let time = describe_duration(self.duration(state), self.lasts(state));
@@ -241,7 +225,16 @@ impl<'a> Overlap<'a> {
             title += &format!(", although only {} may", state.shape.holders());
         }
         let (from, to) = self.interval();
-        let found = fact(Guarantee::ExclusiveWork, title, story, &evidence, &hosts).lasting(from, to);
+        let mut found = tell(Guarantee::ExclusiveWork, title, lines.chain(step_down)).lasting(from, to);
+        let alternation = match state.shape.follows_writes() {
+            true => format!("{names} wrote alternately."),
+            false => format!("{names} worked alternately, and {none} was elected between its own two {units}."),
+        };
+        found.explanation.insert(0, alternation);
+        if crate::has_only_work(&state.header) && !state.is_disturbed(&hosts, Nanos::ZERO, from) {
+            let hint = "If any replica may work, but one at a time, set shape = \"turns\": see `splitbrain man turns`.";
+            found.explanation.push(hint.into());
+        }
         let overlap = Part::Overlap(self.rivals(state), Box::new(|time| self.next_proof(time)));
         found.judge_parts([overlap], state)
     }

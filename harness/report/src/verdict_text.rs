@@ -111,7 +111,7 @@ pub fn run_summary(header: &Header, verdicts: &[Verdict]) -> String {
     if header.guarantee_time_bound(Guarantee::StepDown).is_none() && anomalies.any(is_undecided) {
         summary += match header.plan.system == deploy::SYSTEM_NAME {
             true => {
-                " Two leaders ran at once, and step-down was not checked: set failure-timeout in [deploy] to the \
+                " Two leaders ran at once. For a closer bound of step-down, set failure-timeout in [deploy] to the \
                  lease or session time of the program, or set step-down in [options]."
             }
             false => " Two leaders ran at once, and step-down was not checked, because the system gives no bound.",

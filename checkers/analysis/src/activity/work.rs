@@ -60,12 +60,11 @@ impl Line {
     }
 
     /// Tells of this work in a story.
-    pub fn sentence(&self, host: Name) -> String {
-        let index = self.at.index;
+    pub fn describe(&self, host: Name) -> String {
         match &self.text {
-            Some(kind) if self.is_write => format!("{host} ran {kind}, and it was accepted (#{index})."),
-            Some(text) => format!("{host} logged '{text}' (#{index})."),
-            None => format!("{host} logged work (#{index})."),
+            Some(kind) if self.is_write => format!("{host} ran {kind}, and it was accepted"),
+            Some(text) => format!("{host} logged '{text}'"),
+            None => format!("{host} logged work"),
         }
     }
 }

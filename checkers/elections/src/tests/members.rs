@@ -65,3 +65,23 @@ fn a_leader_that_changes_without_a_fault_is_not_blamed_on_a_later_one() {
     hazard(&members(), "stability", &events(4), "changed 4 times without a fault");
     hazard(&members(), "stability", &events(3), "deposed the healthy leader n3");
 }
+
+#[test]
+fn two_leaders_in_a_partition_name_the_line_that_accepts_them() {
+    let mut header = members();
+    header.plan.system = splitbrain_core::deploy::SYSTEM_NAME.into();
+    let deploy = r#"{"server":{"command":"member","observe":{"elected":"leads","deposed":"follows"}}}"#;
+    header.plan.deploy = serde_json::from_str(deploy).unwrap();
+    let events = "1 n1 matches deposed; 10 n1 elected 0/1; 2000 n2 elected 0/1; 5000..5001 n1 leads 0/1; \
+                  5000..5001 n2 leads 0/1";
+    let is_named = |header: &Header| {
+        let found = verdict(header, "exclusion", &run(events));
+        found.anomalies[0]
+            .explanation
+            .concat()
+            .contains("set quorum = false in [deploy]")
+    };
+    assert!(is_named(&header));
+    header.plan.deploy.quorum = Some(true);
+    assert!(!is_named(&header));
+}

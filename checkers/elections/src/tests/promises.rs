@@ -60,6 +60,25 @@ fn old_leader_steps_down_in_time() {
 }
 
 #[test]
+fn a_step_down_without_a_time_has_the_bound_of_the_recovery() {
+    let mut header = header();
+    for promise in &mut header.promises {
+        promise.failure_timeout = None;
+        promise.time_bound = (promise.guarantee == Guarantee::Recovery).then_some(Nanos::secs(15));
+    }
+    let judged = |end| {
+        let stale = answers("n1 leads 1/1", 100, end);
+        verdict(
+            &header,
+            "step-down",
+            &format!("10 n1 elected 1/1; 20 n2 elected 2/1; {stale}"),
+        )
+        .validity
+    };
+    assert_eq!([14_000, 17_000].map(judged), [Validity::Valid, Validity::Invalid]);
+}
+
+#[test]
 fn a_check_that_could_not_fail_does_not_apply() {
     for checker in ["step-down", "reign-per-epoch", "durable-epochs", "isolated-writes"] {
         let found = verdict(&header(), checker, "10 n1 elected 1/1; 20..30 n1 leads 1/1");

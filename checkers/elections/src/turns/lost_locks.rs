@@ -181,7 +181,8 @@ impl<'a> LostLocks<'a> {
         let began = turn.begin.as_ref().unwrap_or(&turn.end).earliest;
         let lease = self.state.header.failure_timeout();
         let would_end = |fault: &&LoggedFault| {
-            let from = if fault.kind == FaultKind::Pause {
+            // A turn without a known begin can have had its lock since the previous one.
+            let from = if fault.kind == FaultKind::Pause || turn.begin.is_none() {
                 turn.since
             } else {
                 began

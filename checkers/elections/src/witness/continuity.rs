@@ -11,12 +11,12 @@
 //! The signal must show the step-down: a log with a pattern for it, or a status page.
 //!
 //! Caveat: a page is sampled, so it misses a step-down that ends before the next sample. The finding says so.
-use super::{ElectionLock, Hold, NEAR, began, election_locks, is_promised, quorum, without_lock};
+use super::{ElectionLock, Hold, NEAR, began, election_locks, quorum, unjudged, without_lock};
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::notice_time;
-use crate::facts::fact;
 use crate::findings::count;
 use crate::state::State;
+use crate::story::{sentence, tell};
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::deploy::Observe;
@@ -145,31 +145,23 @@ impl Gap<'_> {
             "ended"
         };
         let title = format!("{host} lost the lock '{}', and led on with a new grant", event.key);
-        let story = vec![
-            format!("{host} became the leader (#{}).", elected.index),
-            format!("Its lock {verb} on {server} (#{}).", ended.index),
-            match self.after.holder {
-                Some(_) => format!("{host} got the lock again (#{}).", granted.index),
-                None => format!(
-                    "The lock was granted again, and no other replica led (#{}).",
-                    granted.index
-                ),
-            },
-            match state
-                .header
-                .plan
-                .deploy
-                .judged_signal()
-                .is_some_and(Observe::is_sampled)
-            {
-                true => format!(
-                    "Each sample of its status showed {host} as the leader. Unless it stepped down between two \
-                     samples, it did not notice that another replica could have led."
-                ),
-                false => format!("{host} logged no step-down. Another replica could have led between the two grants."),
-            },
+        let again = match self.after.holder {
+            Some(_) => format!("{host} got the lock again"),
+            None => "The lock was granted again, and no other replica led".into(),
+        };
+        let story = [
+            sentence(elected, host, format!("{host} became the leader")),
+            sentence(*ended, host, format!("Its lock {verb} on {server}")),
+            sentence(granted, host, again),
         ];
-        let found = fact(GUARANTEE, title, story, &[elected, *ended, granted], &[host]);
+        let mut found = tell(GUARANTEE, title, story);
+        found.explanation.push(match state.header.plan.deploy.judged_signal().is_some_and(Observe::is_sampled) {
+            true => format!(
+                "Each sample of its status showed {host} as the leader. Unless it stepped down between two samples, \
+                 it did not notice that another replica could have led."
+            ),
+            false => format!("{host} logged no step-down. Another replica could have led between the two grants."),
+        });
         found.lasting(ended.time, granted.time).judge(state)
     }
 }
@@ -197,11 +189,7 @@ fn judge(state: &State) -> Verdict {
     if locks.is_empty() {
         return without_lock(state, GUARANTEE);
     } else if state.step_downs.contradiction.is_some() {
-        let why = "the log has contradicted the guessed patterns";
-        return match is_promised(state, GUARANTEE) {
-            true => Verdict::unknown(CHECKER.name, why.into()),
-            false => Verdict::not_applicable(CHECKER.name, why),
-        };
+        return unjudged(state, GUARANTEE, "the log has contradicted the guessed patterns");
     }
     let mut by_reign = BTreeMap::new();
     for gap in locks.iter().flat_map(|lock| findings(lock, state)) {

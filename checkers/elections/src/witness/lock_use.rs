@@ -1,13 +1,14 @@
 //! Checks how a program uses its election locks.
-use super::{ElectionLock, election_locks, is_promised, without_lock};
-use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::facts::{Fact, fact};
+use super::{ElectionLock, election_locks, unjudged, without_lock};
+use crate::checker::{AtEnd, CheckerInfo};
+use crate::facts::Fact;
 use crate::findings::count;
 use crate::state::State;
+use crate::story::{sentence, tell};
 use splitbrain_analysis::grants::Grant;
 use splitbrain_core::Guarantee::{BoundedExpiry, LockExpiry, LockOwner};
 use splitbrain_core::witness::{LockChange, is_lock_name};
-use splitbrain_core::{Event, Guarantee, Name, Verdict};
+use splitbrain_core::{Guarantee, Name, Verdict};
 use std::collections::BTreeSet;
 
 pub(crate) const LOCK_OWNER: CheckerInfo = CheckerInfo {
@@ -15,11 +16,14 @@ pub(crate) const LOCK_OWNER: CheckerInfo = CheckerInfo {
     about: "only the holder renews or releases a lock",
     applies: |header| header.plan.has_witnesses(),
     new: || {
-        Box::new(LockUse(
-            LockOwner,
-            foreign_request,
-            "only holders renewed or released a lock",
-        ))
+        Box::new(AtEnd(|state| {
+            judge(
+                state,
+                LockOwner,
+                foreign_request,
+                "only holders renewed or released a lock",
+            )
+        }))
     },
 };
 
@@ -27,22 +31,26 @@ pub(crate) const LOCK_EXPIRY: CheckerInfo = CheckerInfo {
     name: LockExpiry.name(),
     about: "a time or a session ends each lock",
     applies: |header| header.plan.has_witnesses(),
-    new: || Box::new(LockUse(LockExpiry, missing_expiry, "no lock was without an expiry")),
+    new: || {
+        Box::new(AtEnd(|state| {
+            judge(state, LockExpiry, missing_expiry, "no lock was without an expiry")
+        }))
+    },
 };
 
 pub(crate) const BOUNDED_EXPIRY: CheckerInfo = CheckerInfo {
     name: BoundedExpiry.name(),
     about: "the time to live of a lock does not grow with each renewal",
     applies: |header| header.plan.has_witnesses(),
-    new: || Box::new(LockUse(BoundedExpiry, growing_expiry, "no time to live kept growing")),
+    new: || {
+        Box::new(AtEnd(|state| {
+            judge(state, BoundedExpiry, growing_expiry, "no time to live kept growing")
+        }))
+    },
 };
 
 /// Number of consecutive renewals that must each raise the time to live.
 const RISES: usize = 3;
-
-/// The guarantee, the function that finds a breach in one grant, and the summary without a breach.
-#[derive(Clone, Copy)]
-struct LockUse(Guarantee, fn(&ElectionLock, &Grant, Name) -> Option<Fact>, &'static str);
 
 fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Fact> {
     let holder = grant.holder?;
@@ -57,11 +65,9 @@ fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Fact> 
             _ => return None,
         };
         let title = format!("{sender} {verb} the lock '{key}' of {holder}");
-        let story = vec![
-            format!("{server} showed {holder} as the holder (#{}).", grant.from().index),
-            format!("A request of {sender} {verb} this lock (#{}).", at.index),
-        ];
-        Some(fact(LockOwner, title, story, &[grant.from(), *at], &[holder, sender]))
+        let held = sentence(grant.from(), holder, format!("{server} showed {holder} as the holder"));
+        let request = sentence(*at, sender, format!("A request of {sender} {verb} this lock"));
+        Some(tell(LockOwner, title, [held, request]))
     })
 }
 
@@ -76,23 +82,17 @@ fn missing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fa
     let key = lock.key;
     let at = grant.events[first].0;
     let later = grant.events[first..].iter().find(|(_, event)| event.ttl.is_some());
-    let mut story = vec![format!(
-        "{} showed the lock without an expiry (#{}).",
-        grant.server, at.index
-    )];
-    story.push(match later {
-        Some((at, _)) => format!(
-            "A crash of {holder} before the later request (#{}) keeps it forever.",
-            at.index
-        ),
-        None => format!("A crash of {holder} keeps it forever."),
-    });
-    let title = match later {
-        Some(_) => format!("{holder} set the expiry of the lock '{key}' with a second request"),
-        None => format!("{holder} held the lock '{key}' without an expiry"),
-    };
-    let evidence = [at, later.map_or(at, |(at, _)| *at)];
-    Some(fact(LockExpiry, title, story, &evidence, &[holder]))
+    let shown = format!(
+        "A crash of {holder} keeps the lock forever, because {} showed no expiry",
+        grant.server
+    );
+    let mut story = vec![sentence(at, holder, shown)];
+    let mut title = format!("{holder} held the lock '{key}' without an expiry");
+    if let Some((at, _)) = later {
+        story.push(sentence(*at, holder, "Only a later request set one".into()));
+        title = format!("{holder} set the expiry of the lock '{key}' with a second request");
+    }
+    Some(tell(LockExpiry, title, story))
 }
 
 fn growing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fact> {
@@ -107,55 +107,49 @@ fn growing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fa
     let ((from, least), (to, most)) = ends.find(|(first, last)| last.1 * 2 >= first.1 * 3)?;
     let key = lock.key;
     let title = format!("the time to live of the lock '{key}' grew from {least} to {most}");
-    let story = vec![
-        format!("Each renewal of {holder} raised it (#{} to #{}).", from.index, to.index),
-        "The longer a leader has led, the longer its crash blocks the others.".into(),
-    ];
-    Some(fact(BoundedExpiry, title, story, &[from, to], &[holder]))
+    let rises = format!("Each renewal of {holder} raised it, so that a crash blocks the others for ever longer");
+    Some(tell(
+        BoundedExpiry,
+        title,
+        [sentence(to, holder, rises).since(Some(from))],
+    ))
 }
 
-impl Checker for LockUse {
-    fn topics(&self) -> &'static [Topic] {
-        &[]
+/// `find` returns a breach in one grant, and `clean` is the summary without any.
+fn judge(
+    state: &State,
+    guarantee: Guarantee,
+    find: fn(&ElectionLock, &Grant, Name) -> Option<Fact>,
+    clean: &str,
+) -> Verdict {
+    let locks = election_locks(state);
+    let mut events = locks
+        .iter()
+        .flat_map(|lock| &lock.holds)
+        .flat_map(|hold| &hold.grant.events);
+    if locks.is_empty() {
+        return without_lock(state, guarantee);
+    } else if guarantee == LockOwner && events.all(|(_, event)| event.sender.is_none()) {
+        return unjudged(state, guarantee, "the server does not tell who sends a request");
     }
-
-    fn process_event(&mut self, _: &Event, _: &State) {}
-
-    fn finish(&mut self, state: &State) -> Verdict {
-        let LockUse(guarantee, find, clean) = *self;
-        let locks = election_locks(state);
-        let mut events = locks
+    let mut anomalies = Vec::new();
+    let mut known = BTreeSet::new();
+    let mut total = 0;
+    for lock in &locks {
+        for (holder, found) in lock
+            .holds
             .iter()
-            .flat_map(|lock| &lock.holds)
-            .flat_map(|hold| &hold.grant.events);
-        if locks.is_empty() {
-            return without_lock(state, guarantee);
-        } else if guarantee == LockOwner && events.all(|(_, event)| event.sender.is_none()) {
-            let why = "the server does not tell who sends a request";
-            return match is_promised(state, guarantee) {
-                true => Verdict::unknown(guarantee.name(), why.into()),
-                false => Verdict::not_applicable(guarantee.name(), why),
-            };
-        }
-        let mut anomalies = Vec::new();
-        let mut known = BTreeSet::new();
-        let mut total = 0;
-        for lock in &locks {
-            for (holder, found) in lock
-                .holds
-                .iter()
-                .filter_map(|hold| Some((hold.holder, find(lock, hold.grant, hold.holder?)?)))
-            {
-                total += 1;
-                // The same program makes the same mistake in each reign, and on each server.
-                if known.insert((lock.key, holder, found.hosts.clone())) {
-                    anomalies.push(found.judge(state));
-                }
+            .filter_map(|hold| Some((hold.holder, find(lock, hold.grant, hold.holder?)?)))
+        {
+            total += 1;
+            // The same program makes the same mistake in each reign, and on each server.
+            if known.insert((lock.key, holder, found.hosts.clone())) {
+                anomalies.push(found.judge(state));
             }
         }
-        let summary = anomalies.first().map_or(clean.to_string(), |first| {
-            format!("{}, for example: {}", count(total, "grant", "grants"), first.title)
-        });
-        Verdict::new(guarantee.name(), summary, anomalies)
     }
+    let summary = anomalies.first().map_or(clean.to_string(), |first| {
+        format!("{}, for example: {}", count(total, "grant", "grants"), first.title)
+    });
+    Verdict::new(guarantee.name(), summary, anomalies)
 }

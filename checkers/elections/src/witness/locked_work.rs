@@ -14,11 +14,11 @@
 use super::{ElectionLock, Hold, began, election_locks, margin, quorum, without_lock};
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::{self, Part, Rivals};
-use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::count;
 use crate::lock_promises::MARGIN;
 use crate::state::State;
+use crate::story::{Sentence, sentence, tell};
 use crate::table::Kind;
 use splitbrain_analysis::activity::Line;
 use splitbrain_analysis::grants::Grant;
@@ -164,36 +164,31 @@ impl Trespass<'_> {
         reign.host == self.host && from <= work && restart.is_none_or(|at| work < at)
     }
 
-    fn story(&self) -> (Vec<String>, Vec<Position>) {
-        let Trespass { host, rival, .. } = self;
+    fn story(&self) -> Vec<Sentence> {
+        let Trespass { host, rival, .. } = *self;
         let grant = self.grants[0];
-        let line = self.lines[0];
-        let server = grant.server;
-        let loss = self.loss(grant);
-        let mut story: Vec<_> = loss
-            .map(|(at, event)| match (event.change, event.sender) {
-                (LockChange::Expired, _) => format!("The lock of {host} expired (#{}).", at.index),
-                (_, Some(sender)) => format!("{sender} released the lock of {host} (#{}).", at.index),
-                (_, None) => format!("The lock of {host} ended (#{}).", at.index),
-            })
-            .into_iter()
-            .collect();
-        story.push(format!(
-            "{server} showed {rival} as the holder (#{}).",
-            grant.from().index
-        ));
-        story.push(line.sentence(*host));
-        story.push(format!(
-            "{rival} still held the lock afterwards (#{}).",
-            self.confirmed.index
-        ));
-        let evidence = [grant.from(), line.at, self.confirmed].into_iter();
-        (story, evidence.chain(loss.map(|(at, _)| *at)).collect())
+        let mut story = vec![
+            sentence(
+                grant.from(),
+                rival,
+                format!("{} showed {rival} as the holder", grant.server),
+            ),
+            sentence(self.lines[0].at, host, self.lines[0].describe(host)),
+            sentence(self.confirmed, rival, format!("{rival} still held the lock afterwards")),
+        ];
+        story.extend(self.loss(grant).map(|(at, event)| {
+            let loss = match (event.change, event.sender) {
+                (LockChange::Expired, _) => format!("The lock of {host} expired"),
+                (_, Some(sender)) => format!("{sender} released the lock of {host}"),
+                (_, None) => format!("The lock of {host} ended"),
+            };
+            sentence(*at, host, loss)
+        }));
+        story
     }
 
     fn describe(&self, state: &State) -> Anomaly {
         let Trespass { host, rival, lines, .. } = self;
-        let (story, evidence) = self.story();
         let granted = self
             .grants
             .iter()
@@ -206,7 +201,7 @@ impl Trespass<'_> {
             "{host} worked until {} after {rival} got the lock '{key}'",
             last - granted
         );
-        let mut found = fact(GUARANTEE, title, story, &evidence, &[*host, *rival]).lasting(lines[0].at.time, last);
+        let mut found = tell(GUARANTEE, title, self.story()).lasting(lines[0].at.time, last);
         let notice = excuses::notice_time(state);
         let has_never_held = self.has_never_held(state);
         let noticed = if has_never_held || self.was_foreseeable() {

@@ -46,8 +46,13 @@ fn without_lock(state: &State, guarantee: Guarantee) -> Verdict {
                 format!("the witness on {host} had no contact: {}", witness.last.note)
             }),
     };
+    unjudged(state, guarantee, &why)
+}
+
+/// Returns the verdict of a checker to which the witnesses have shown too little.
+fn unjudged(state: &State, guarantee: Guarantee, why: &str) -> Verdict {
     match is_promised(state, guarantee) {
         true => Verdict::unknown(guarantee.name(), format!("{why}; see [deploy.witness]")),
-        false => Verdict::not_applicable(guarantee.name(), &why),
+        false => Verdict::not_applicable(guarantee.name(), why),
     }
 }

@@ -102,8 +102,7 @@ fn decode(text: &str, hosts: &[Name]) -> Result<Header, String> {
         schedule: written.deploy.schedule.clone(),
         shape: written.deploy.shape,
         period: written.deploy.period,
-        // Without their servers, the replicas would count as members without a quorum.
-        quorum: Some(!written.lacks_quorum()),
+        quorum: written.deploy.quorum,
         ..Deploy::default()
     };
     deploy.server.get_or_insert_default().observe = observe;

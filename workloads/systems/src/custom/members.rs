@@ -1,7 +1,7 @@
 //! The promises of members that elect among themselves.
 //!
-//! An election with a quorum promises one leader, also in a partition. One without promises only to have one leader
-//! again soon after the healing.
+//! Members promise one leader, also in a partition. With `quorum = false`, they promise only to have one leader again
+//! soon after the healing.
 use super::observation::CHANGEABLE;
 use splitbrain_adapter::promises::promise;
 use splitbrain_core::deploy::Observe;
@@ -33,14 +33,12 @@ pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
         let has_epoch = plan.deploy.judged_signal().is_some_and(Observe::logs_epochs);
         promises.extend(has_epoch.then(|| new(ReignPerEpoch, "each election needs a new epoch")));
     }
-    if plan.lacks_quorum() {
+    if plan.deploy.quorum == Some(false) {
         for known in promises.iter_mut() {
             let is_chosen = known.guarantee == StepDown && plan.options.contains_key(StepDown.name());
             if [StepDown, ExclusiveWork, LeaderPerEpoch].contains(&known.guarantee) && !is_chosen {
                 known.holds = Holds::Never;
-                known.source = "without a quorum, each side of a partition has a leader; if the election has one, set \
-                            quorum = true in [deploy]"
-                    .into();
+                known.source = "the plan sets quorum = false, so each side of a partition may have a leader".into();
             }
         }
     }

@@ -4,7 +4,7 @@
 //!
 //! | bound | value | if it is exceeded |
 //! |---|---|---|
-//! | step-down | T + 1 s | violation |
+//! | step-down | T + 1 s, or the recovery bound | violation |
 //! | failover | 2 T + the recovery time of the servers | hazard, because the bound is an estimate |
 //! | recovery | the failover bound, and at least 15 s | violation |
 //!
@@ -14,7 +14,7 @@
 use crate::server_groups;
 use crate::zookeeper::server as zookeeper;
 use splitbrain_adapter::options;
-use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise};
+use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise, deploy};
 
 const RECOVERY: &str = "recovery";
 const STEP_DOWN: &str = "step-down";
@@ -30,7 +30,7 @@ pub(super) const OPTIONS: [(&str, &str); 3] = [
     (
         STEP_DOWN,
         "maximum time for which an old leader continues after the election of its successor (default: \
-         --failure-timeout plus 1s, or no bound; with the built-in ZooKeeper servers, 38 ticks)",
+         --failure-timeout plus 1s, or the recovery bound; with the built-in ZooKeeper servers, 38 ticks)",
     ),
     (
         FAILOVER,
@@ -73,7 +73,7 @@ pub(super) fn recovery(plan: &Plan) -> Result<Nanos, String> {
     options::parse_positive_duration(plan, RECOVERY, needed.max(least))
 }
 
-/// Returns the promises `step-down` and `progress`, each only if it has a bound.
+/// Returns the promise `step-down`, and `progress` if it has a bound.
 pub(super) fn step_down_and_progress(plan: &Plan) -> Result<Vec<Promise>, String> {
     let step_down = with_option(plan, Guarantee::StepDown, STEP_DOWN, default_step_down(plan)?)?;
     let estimate = failover(plan).map(|bound| {
@@ -87,7 +87,12 @@ pub(super) fn step_down_and_progress(plan: &Plan) -> Result<Vec<Promise>, String
         failure_timeout: plan.deploy.failure_timeout,
         ..promise
     });
-    Ok(step_down.into_iter().chain(progress).collect())
+    // Two lasting leaders fail without any time in the plan. The checker then takes the bound of the recovery.
+    let lasting = (plan.system == deploy::SYSTEM_NAME).then(|| {
+        let source = "two leaders must not outlast the recovery bound; failure-timeout gives a closer bound";
+        Promise::new(Guarantee::StepDown, with_working_timers(), source)
+    });
+    Ok(step_down.or(lasting).into_iter().chain(progress).collect())
 }
 
 /// Returns whether an option of the plan sets the bound of the guarantee.
@@ -194,6 +199,8 @@ mod tests {
     #[test]
     fn the_bounds_follow_from_the_failure_timeout() {
         assert_eq!(bounds(&plan("{}")), [None, None, Some((15.0, true))]);
+        let promises = CustomSystem.promises(&plan("{}"));
+        assert!(promises.iter().any(|promise| promise.guarantee == Guarantee::StepDown));
         let short = plan(r#"{"failure-timeout":"2s"}"#);
         assert_eq!(bounds(&short), [(3.0, true), (9.0, false), (15.0, true)].map(Some));
         let mut long = plan(r#"{"failure-timeout":"15s","servers":"etcd"}"#);
