@@ -8,6 +8,8 @@ from typing import Any
 
 import causes
 from cases import Case
+from journals import Journals
+from lasting import LastingCase
 from truth import Run
 
 # A hazard of another guarantee, such as a slow takeover, does not tell the user about the harm.
@@ -74,16 +76,46 @@ def judge_green(case: Case, runs: list[Run], verdicts: list[Any]) -> Judgement:
     return Judgement(Outcome.EXCUSED, f"{len(harms)} harms")
 
 
-def judge(case: Case, folder: Path, exit_code: int, must_harm: bool) -> Judgement:
+def doubts(verdicts: list[Any]) -> str:
+    unknown = [each for each in verdicts if each["validity"] == "unknown"]
+    return "; ".join(f"{each['checker']}: {each['summary']}" for each in unknown)[:400]
+
+
+def judge_lasting(case: LastingCase, folder: Path, exit_code: int, must_harm: bool) -> Judgement:
+    runs = [Journals(case, run) for run in (folder / "truth").iterdir()]
+    if not runs or not all(run.last("works") for run in runs):
+        return Judgement(Outcome.ERROR, "a run has left no work in its journals")
+    verdicts = stored_verdicts(folder)
+    harms = [harm for run in runs for harm in run.harms()]
+    described = ", ".join(map(str, harms)) or "no harm"
+    hazards = titles(verdicts, "hazard")
+    if exit_code != 1 and any(harm.is_lasting for harm in harms):
+        return Judgement(Outcome.MISSED, f"exit {exit_code}: {described}; {doubts(verdicts) or hazards}")
+    if exit_code == 3:
+        return Judgement(Outcome.UNKNOWN, f"{described}; {doubts(verdicts)}")
+    if wrong := causes.wrong(case, folder):
+        return Judgement(Outcome.WRONG_CAUSE, ", ".join(wrong))
+    if exit_code == 0:
+        # Each of these mistakes gets its occasion. A run that ends before the harm has lasted has missed it.
+        if case.mistake != "none" and harms:
+            return Judgement(Outcome.MISSED, f"exit 0: {described}; {hazards}")
+        return Judgement(Outcome.ERROR, "the program has not done its harm") if must_harm else Judgement(Outcome.CLEAN)
+    if harms:
+        return Judgement(Outcome.FOUND if causes.is_explained(case, folder) else Outcome.NO_CAUSE, described)
+    return Judgement(Outcome.FALSE_ALARM, str(titles(verdicts, "violation")))
+
+
+def judge(case: Case | LastingCase, folder: Path, exit_code: int, must_harm: bool) -> Judgement:
     if exit_code not in (0, 1, 3):
         output = (folder / "result.json").read_text() or (folder / "errors.log").read_text()
         return Judgement(Outcome.ERROR, f"exit {exit_code}: {' '.join(output.split())[:400]}")
+    if isinstance(case, LastingCase):
+        return judge_lasting(case, folder, exit_code, must_harm)
     runs = [Run(case, run) for run in (folder / "truth").iterdir()]
     verdicts = stored_verdicts(folder)
     harms = sum(len(run.harms()) for run in runs)
     if exit_code == 3:
-        doubts = [f"{each['checker']}: {each['summary']}" for each in verdicts if each["validity"] == "unknown"]
-        return Judgement(Outcome.UNKNOWN, f"{harms} harms; {'; '.join(doubts)[:400]}")
+        return Judgement(Outcome.UNKNOWN, f"{harms} harms; {doubts(verdicts)}")
     if wrong := causes.wrong(case, folder):
         return Judgement(Outcome.WRONG_CAUSE, ", ".join(wrong))
     if exit_code == 0:

@@ -14,12 +14,15 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import asdict
 from pathlib import Path
 
+import lasting
 import plans
 import selection
 import tools
-from cases import DIMENSIONS, Case, draw
+from cases import DIMENSIONS, Case
 from judgement import Judgement, Outcome, judge
+from lasting import LastingCase
 
+AnyCase = Case | LastingCase
 TARGET = Path(__file__).resolve().parents[3] / "target"
 MOST_UNKNOWN = 0.05
 TIME_LIMIT = "600"
@@ -41,19 +44,23 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def choose_cases(options: argparse.Namespace) -> dict[int, Case]:
+def choose_cases(options: argparse.Namespace) -> dict[int, AnyCase]:
     if options.seed is None:
         cases = selection.selected_cases()
         return {index: cases[index] for index in options.index or range(len(cases))}
-    fixed = selection.parse(options.only)
-    return {index: draw(options.seed, index, fixed) for index in options.index or range(options.count)}
+    indices = options.index or range(options.count)
+    return {index: selection.draw(options.seed, index, options.only) for index in indices}
 
 
-def run_case(index: int, case: Case, installed: tools.Tools, options: argparse.Namespace) -> Judgement:
+def run_case(index: int, case: AnyCase, installed: tools.Tools, options: argparse.Namespace) -> Judgement:
     is_selected = options.seed is None
     folder = options.folder.resolve() / "cases" / f"{'ci' if is_selected else options.seed}-{index}"
     shutil.rmtree(folder, ignore_errors=True)
-    arguments = [*plans.prepare(case, folder, installed, options.tls), "--seed", str(index)]
+    if isinstance(case, LastingCase):
+        arguments = lasting.prepare(case, folder, installed, options.tls)
+    else:
+        arguments = plans.prepare(case, folder, installed, options.tls)
+    arguments += ["--seed", str(index)]
     arguments += ["--speed", options.speed] if options.speed else []
     (folder / "case.txt").write_text(f"{case}\nsplitbrain {' '.join(arguments)}\n")
     begun = time.monotonic()
@@ -70,9 +77,10 @@ def run_case(index: int, case: Case, installed: tools.Tools, options: argparse.N
     return judgement
 
 
-def run_cases(cases: dict[int, Case], options: argparse.Namespace) -> list[tuple[Case, Outcome]]:
+def run_cases(cases: dict[int, AnyCase], options: argparse.Namespace) -> list[tuple[AnyCase, Outcome]]:
     folder = options.folder.resolve()
-    installed = tools.install(cases.values(), folder / "tools", folder / "servers", options.splitbrain.resolve())
+    needed = {name for case in cases.values() for name in (case.language, case.database)}
+    installed = tools.install(needed, folder / "tools", folder / "servers", options.splitbrain.resolve())
     pool = ThreadPoolExecutor(options.jobs)
     try:
         runs = {pool.submit(run_case, index, case, installed, options): case for index, case in cases.items()}
@@ -81,15 +89,15 @@ def run_cases(cases: dict[int, Case], options: argparse.Namespace) -> list[tuple
         pool.shutdown(cancel_futures=True)
 
 
-def print_totals(results: list[tuple[Case, Outcome]]) -> None:
+def print_totals(results: list[tuple[AnyCase, Outcome]]) -> None:
     def print_row(title: str, outcomes: list[Outcome]) -> None:
         counts = Counter(outcomes)
         print(f"{title:32}" + "".join(f"{counts[outcome] or '.':>12}" for outcome in Outcome))
 
     print(f"\n{'':32}" + "".join(f"{outcome.value:>12}" for outcome in Outcome))
-    for name, values in DIMENSIONS.items():
-        for value in values:
-            if outcomes := [outcome for case, outcome in results if asdict(case)[name] == value]:
+    for name in DIMENSIONS | lasting.DIMENSIONS:
+        for value in DIMENSIONS.get(name, {}) | lasting.DIMENSIONS.get(name, {}):
+            if outcomes := [outcome for case, outcome in results if asdict(case).get(name) == value]:
                 print_row(f"{name} {value}", outcomes)
     print_row("all", [outcome for _, outcome in results])
 

@@ -31,6 +31,8 @@ SCENARIOS = {
     "lost-answer": "answer-is-lost",
     "late-write": "write-arrives-late",
 }
+# `test` can start several runs, so each one gets a folder of its own.
+NEW_FOLDER = "ln -s $(mktemp -d /truth/run-XXXXXX) /shared/run && chmod 755 /shared/run/"
 
 
 def duration(seconds: float) -> str:
@@ -79,9 +81,11 @@ def outage(case: Case) -> float:
     return case.lease + max(1, case.period)
 
 
+def mounts(folder: Path, tools: Tools) -> list[str]:
+    return [*tools.mounts(), f"{folder}/truth:/truth:rw"]
+
+
 def plan(case: Case, folder: Path, tools: Tools, tls: bool) -> dict[str, Any]:
-    # `test` can start several runs, so each one gets a folder of its own.
-    new_folder = "ln -s $(mktemp -d /truth/run-XXXXXX) /shared/run && chmod 755 /shared/run/"
     invariants: dict[str, Any] = {"copy": {"command": "sh copy-receipts"}}
     if case.invariant:
         invariants["no-lost-update"] = {"query": data.DUPLICATES} | (
@@ -90,7 +94,7 @@ def plan(case: Case, folder: Path, tools: Tools, tls: bool) -> dict[str, Any]:
     candidate = {
         "command": COMMANDS[case.language] + " {name}.json",
         "files": ["c1.json", "c2.json", "schema", "copy-receipts"],
-        "setup": f"{data.create_command(case)} && {new_folder}",
+        "setup": f"{data.create_command(case)} && {NEW_FOLDER}",
         "env": {"PSQL": str(tools.wrappers / "psql")},
         "ready": "grep -q read /shared/run/{name}.turns.0",
         "observe": patterns(case),
@@ -105,7 +109,7 @@ def plan(case: Case, folder: Path, tools: Tools, tls: bool) -> dict[str, Any]:
     }
     written: dict[str, Any] = {
         "candidates": 2,
-        "hosts": {"mounts": [*tools.mounts(), f"{folder}/truth:/truth:rw"]},
+        "hosts": {"mounts": mounts(folder, tools)},
         "options": tools.options(case.database),
         "deploy": deploy if case.plan == "jobs" else deploy | {"shape": "turns"},
     }
@@ -124,10 +128,15 @@ def toml(value: Any) -> str:
     return json.dumps(value)
 
 
-def prepare(case: Case, folder: Path, tools: Tools, tls: bool) -> list[str]:
+def write_plan(written: dict[str, Any], folder: Path) -> None:
     (folder / "truth").mkdir(parents=True)
     # For root, the tested processes run as the user nobody.
     (folder / "truth").chmod(0o777)
+    (folder / "plan.toml").write_text("".join(f"{key} = {toml(value)}\n" for key, value in written.items()))
+
+
+def prepare(case: Case, folder: Path, tools: Tools, tls: bool) -> list[str]:
+    write_plan(plan(case, folder, tools, tls), folder)
     for replica in (1, 2):
         (folder / f"c{replica}.json").write_text(json.dumps(steps.settings(case, replica, tls), indent=1))
     (folder / "schema").write_text(data.schema(case))
@@ -136,8 +145,6 @@ def prepare(case: Case, folder: Path, tools: Tools, tls: bool) -> list[str]:
         f"{data.dump_command(case)} >receipts && cp receipts /shared/run/copy && mv /shared/run/copy "
         "/shared/run/receipts\necho $? >>/shared/run/copies\nsleep 0.2\n"
     )
-    lines = [f"{key} = {toml(value)}\n" for key, value in plan(case, folder, tools, tls).items()]
-    (folder / "plan.toml").write_text("".join(lines))
     arguments = ["test" if case.command == "test" else "run", "plan.toml", "--json"]
     if case.command in ("scenario", "test"):
         scenario = SCENARIOS[case.fault].format(database=case.database, lock=case.lock_server)

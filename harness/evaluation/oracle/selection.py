@@ -4,12 +4,18 @@ A line fixes the values that decide the result of its case, and the seed draws t
 repeats its harm at each tick, or gets a fault that waits for the right request.
 """
 
+import random
 from dataclasses import asdict
 from typing import Any
 
-from cases import DIMENSIONS, Case, draw
+import cases
+import lasting
+from cases import Case
+from lasting import LastingCase
 
 SEED = 1
+# The share of the cases of a seed whose programs go on working.
+LASTING_SHARE = 1 / 3
 # Their installation takes longer than the cases.
 NIGHTLY = {"mongodb", "go"}
 LINES = [
@@ -50,24 +56,53 @@ LINES = [
     "mistake=none postgres script lock-server-restarts advisory read-committed retried node 8",
     "mistake=none postgres run lease-row read-committed same-value python 1",
 ]
+LASTING_LINES = [
+    # Two replicas work or lead for long.
+    "no-deadline redis script partition only-claims",
+    "never-notices postgres scenario pause writes claims=False",
+    "works-after-loss redis test partition lines claims",
+    # The work stops for good.
+    "worker-dies redis scenario lock-server-restarts lines claims",
+    "campaign-ends redis scenario lock-server-is-down writes claims",
+    "scheduler-stops redis scenario lock-server-restarts lines",
+    "lock-leaks postgres scenario fault=none lines",
+    # The controls.
+    "mistake=none leader redis scenario lock-server-restarts lines claims",
+    "mistake=none leader redis scenario partition writes claims",
+    "mistake=none scheduler redis scenario connection-resets lines",
+    "mistake=none worker postgres scenario kill lines",
+]
 
 
-def parse(words: list[str]) -> dict[str, Any]:
-    """A word is the value of a dimension. One that several dimensions have is written as `DIMENSION=VALUE`."""
-    meanings: dict[str, tuple[str, Any]] = {"invariant": ("invariant", True)}
-    for name, values in DIMENSIONS.items():
+def parse(words: list[str], dimensions: dict[str, dict[Any, float]]) -> dict[str, Any] | None:
+    """A word is the value of a dimension, or the name of one that is true or false. A value that several dimensions
+    have is written as `DIMENSION=VALUE`. Returns `None` if a word has no meaning."""
+    meanings: dict[str, tuple[str, Any]] = {}
+    for name, values in dimensions.items():
         for value in values:
             meanings[f"{name}={value}"] = (name, value)
             if value != "none":
-                meanings[str(value)] = (name, value)
-    if unknown := set(words) - meanings.keys():
-        raise ValueError(f"no dimension has the value {unknown.pop()}")
-    return dict(meanings[word] for word in words)
+                meanings[name if value is True else str(value)] = (name, value)
+    return dict(meanings[word] for word in words) if set(words) <= meanings.keys() else None
 
 
-def selected_cases() -> list[Case]:
-    cases = [draw(SEED, index, {"invariant": False} | parse(line.split())) for index, line in enumerate(LINES)]
-    for name, values in DIMENSIONS.items():
-        if missing := values.keys() - NIGHTLY - {asdict(case)[name] for case in cases}:
-            raise ValueError(f"no selected case has {name} = {missing}")
-    return cases
+def draw(seed: int, index: int, words: list[str]) -> Case | LastingCase:
+    """Draws a case that has the values of `words`. The word `lasting` selects the programs that go on working."""
+    of_turns = parse(words, cases.DIMENSIONS)
+    of_lasting = parse([word for word in words if word != "lasting"], lasting.DIMENSIONS)
+    is_lasting = random.Random(f"{seed}/{index}/family").random() < LASTING_SHARE
+    if of_lasting is not None and (is_lasting or of_turns is None):
+        return lasting.draw(seed, index, of_lasting)
+    if of_turns is None:
+        raise ValueError(f"no case has all of the values {words}")
+    return cases.draw(seed, index, of_turns)
+
+
+def selected_cases() -> list[Case | LastingCase]:
+    lines = [f"invariant=False {line}" for line in LINES] + [f"lasting {line}" for line in LASTING_LINES]
+    selected = [draw(SEED, index, line.split()) for index, line in enumerate(lines)]
+    for dimensions, family in ((cases.DIMENSIONS, Case), (lasting.DIMENSIONS, LastingCase)):
+        for name, values in dimensions.items():
+            if missing := values.keys() - NIGHTLY - {asdict(case)[name] for case in selected if type(case) is family}:
+                raise ValueError(f"no selected case has {name} = {missing}")
+    return selected

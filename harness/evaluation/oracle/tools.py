@@ -4,12 +4,10 @@ import hashlib
 import os
 import shutil
 import subprocess
-from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 import servers
-from cases import Case
 
 PROGRAMS = Path(__file__).resolve().parent / "programs"
 INSTALLERS = {
@@ -48,8 +46,8 @@ def install_program(language: str, folder: Path) -> None:
     stamp.write_text(digest)
 
 
-def install(cases: Iterable[Case], folder: Path, wrappers: Path, splitbrain: Path) -> Tools:
-    needed = {name for case in cases for name in (case.language, case.database)}
+def install(needed: set[str], folder: Path, wrappers: Path, splitbrain: Path) -> Tools:
+    """`needed` has the languages and the databases of the cases."""
     mongod = ""
     if "mongodb" in needed:
         needed.add("python")
