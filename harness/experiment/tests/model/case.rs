@@ -73,6 +73,8 @@ mistakes! {
     JobLockTooShort JOBS ["job-lock-too-short"],
     /// Each replica locks its own name.
     TurnNotLocked TURNS ["turn-not-locked"],
+    /// The first replica does not release the lock of its session after one turn, and can still take it.
+    LockLeaks TURNS [],
     ReadsBeforeLock ONCE ["runs-at-each-start"],
 }
 
@@ -260,8 +262,12 @@ impl Case {
                 dice.pick(OF_STARTS),
             ),
             false => {
-                let mistakes = [None, None, Some(Mistake::TurnNotLocked), Some(Mistake::NoExpiry)];
-                (Shape::Turns, dice.pick(&mistakes), dice.pick(OF_ALL))
+                use Mistake::*;
+                let mistake = dice.pick(&[TurnNotLocked, NoExpiry, WorkerDies, LockLeaks]);
+                match if dice.one_in(3) { None } else { Some(mistake) } {
+                    Some(LockLeaks) => (Shape::Turns, Some(LockLeaks), "no-fault"),
+                    mistake => (Shape::Turns, mistake, dice.pick(OF_ALL)),
+                }
             }
         };
         self.evidence.signal = None;
@@ -291,6 +297,7 @@ impl Case {
             }
             Some(Mistake::SessionLock) => self.scenario = "connection-goes-silent",
             Some(Mistake::TokenNotChecked) => self.scenario = "lock-server-forgets",
+            Some(Mistake::WorkerDies) => self.scenario = "lock-server-is-down",
             Some(Mistake::WallClock) => self.scenario = "leader-clock-steps-back",
             _ => {}
         }
@@ -337,6 +344,10 @@ impl Case {
         self.mistake == Some(mistake)
     }
 
+    pub fn has_session_lock(&self) -> bool {
+        self.has(Mistake::SessionLock) || self.has(Mistake::LockLeaks)
+    }
+
     /// Returns the names of the mistakes that the program has.
     pub fn causes(&self) -> &'static [&'static str] {
         MISTAKES
@@ -377,11 +388,7 @@ impl Case {
             self.replicas, self.lease
         );
         let mut add = |is_needed: bool, line: &str| plan.extend(is_needed.then(|| format!("{line}\n")));
-        let kind = if self.has(Mistake::SessionLock) {
-            "postgres"
-        } else {
-            "redis"
-        };
+        let kind = if self.has_session_lock() { "postgres" } else { "redis" };
         add(server != Server::Unknown, &format!("servers = '{kind}'"));
         add(server == Server::Unknown, "server.command = 'locks'");
         add(server != Server::Witnessed, "witness.enabled = false");

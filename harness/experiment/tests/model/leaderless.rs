@@ -16,6 +16,10 @@ const TURN: Nanos = Nanos::millis(120);
 const JOBS: u64 = 3;
 /// Time without a turn after which the work has ended.
 const STALL: Nanos = Nanos::secs(10);
+/// Time in which each replica usually has several turns.
+const STARVATION: Nanos = Nanos::secs(5);
+/// Time after which a lock leaks. The turns have shown their rhythm by then.
+const LEAK: Nanos = Nanos::secs(6);
 
 #[derive(Clone, Copy)]
 pub enum Input {
@@ -66,7 +70,8 @@ impl Worker {
             Input::Write(read) => {
                 work(agenda, 0, read.0);
                 ask_again(agenda);
-                Some((Command::Release, lock))
+                let leaks = agenda.case.has(Mistake::LockLeaks) && agenda.process.host == 0 && agenda.now > LEAK;
+                (!leaks).then_some((Command::Release, lock))
             }
             Input::Apply(job) if job < JOBS => {
                 work(agenda, job, 0);
@@ -131,7 +136,15 @@ impl Oracle<'_> {
         self.case.shape == Shape::Turns && last + STALL < self.truth.end
     }
 
-    pub fn harms_without_leader(&self) -> [(Harm, bool); 4] {
+    /// Returns `true` if one replica has kept the lock through the last part of the run, and keeps it for good.
+    fn has_starved(&self) -> bool {
+        let Oracle { case, truth } = *self;
+        let grants = (0..case.replicas).flat_map(|host| truth.spans(move |state| state.holding[0] == 1 << host));
+        let mut lasting = grants.filter(|grant| grant.to == truth.horizon && grant.from + STARVATION < truth.end);
+        case.shape == Shape::Turns && lasting.next().is_some()
+    }
+
+    pub fn harms_without_leader(&self) -> [(Harm, bool); 5] {
         let fault_free = self.truth.faults.first().copied().unwrap_or(self.truth.end);
         let broken: Vec<_> = self
             .broken_turns(Nanos::millis(5))
@@ -144,6 +157,7 @@ impl Oracle<'_> {
                 broken.iter().any(|turn| turn.time + LAG < fault_free),
             ),
             (Harm::NoWork, self.has_stalled()),
+            (Harm::Starvation, self.has_witness() && self.has_starved()),
             (Harm::RepeatedJob, self.repeated_jobs(|done| self.is_reported(done)) > 0),
         ]
     }
@@ -152,7 +166,7 @@ impl Oracle<'_> {
         match violation.guarantee.family() {
             Guarantee::ExclusiveWork => self.broken_turns(Nanos::ZERO).next().is_some(),
             Guarantee::ExactlyOnce => self.repeated_jobs(|_| true) > 0,
-            Guarantee::Recovery => self.has_stalled(),
+            Guarantee::Recovery | Guarantee::Progress => self.has_stalled() || self.has_starved(),
             _ => false,
         }
     }

@@ -23,6 +23,8 @@ pub enum Harm {
     /// The same, and no pause, wrong clock or revocation is recent enough to explain it.
     UnexcusedDoubleWork,
     TwoLeaders,
+    /// The same for three leases and a second, after all that a pause, a wrong clock or a revocation can explain.
+    LastingLeaders,
     /// Nobody leads a key, and nobody ever will.
     NoLeader,
     /// Nobody works for a key or runs jobs, and nobody ever will.
@@ -38,10 +40,21 @@ pub enum Harm {
     SilentGrant,
     /// The servers were to end a lock early, and none has ended. This is no harm, but nothing was survived either.
     NothingForgotten,
+    /// One replica keeps the lock of the turns for good, and the others ask for it in vain.
+    Starvation,
 }
 
 impl Harm {
-    pub const COUNT: usize = 11;
+    pub const COUNT: usize = 13;
+
+    /// Returns `true` if the harm breaks a promise that a plan has by default.
+    pub fn is_violation(self) -> bool {
+        use Harm::*;
+        matches!(
+            self,
+            UnexcusedDoubleWork | LastingLeaders | NoLeader | NoWork | Starvation | RepeatedJob | WrongToken
+        )
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -80,7 +93,11 @@ impl Oracle<'_> {
             let from = span.from.max(self.end_of_excuses());
             from < truth.end && is_proof(Span { from, ..*span })
         };
-        let harms: [_; Harm::COUNT] = [
+        let has_lasting_leaders = crowds(|state| state.leading).iter().any(|span| {
+            let from = span.from.max(self.end_of_excuses());
+            span.to.min(truth.end) - from >= case.lease * 3 + Nanos::secs(1)
+        });
+        let harms = [
             (
                 Harm::DoubleWork,
                 shows_work && double_work.iter().copied().any(is_proof),
@@ -92,6 +109,10 @@ impl Oracle<'_> {
             (
                 Harm::TwoLeaders,
                 shows_leaders && longest(crowds(|state| state.leading)) >= Nanos::secs(1),
+            ),
+            (
+                Harm::LastingLeaders,
+                shows_leaders && has_lasting_leaders && (shows_work || self.has_step_down()),
             ),
             (Harm::NoLeader, has_leaders && self.ends_without(|state| state.leading)),
             (Harm::NoWork, shows_work && self.ends_without(|state| state.working)),
@@ -114,6 +135,17 @@ impl Oracle<'_> {
             *is_shown && (shows_leaders || !is_of_leaders(*harm) || self.works_as_it_leads())
         });
         shown.map(|(harm, _)| harm).collect()
+    }
+
+    /// Without any step-down, a wrong pattern `deposed` would look like two leaders.
+    fn has_step_down(&self) -> bool {
+        let seen = self
+            .truth
+            .states
+            .windows(2)
+            .filter(|pair| pair[1].0 + LAG < self.truth.end);
+        seen.map(|pair| (pair[0].1, pair[1].1))
+            .any(|(old, new)| old.leading[0] & !new.leading[0] & old.running & new.running != 0)
     }
 
     fn works_as_it_leads(&self) -> bool {
@@ -204,7 +236,7 @@ impl Oracle<'_> {
             })
     }
 
-    fn has_witness(&self) -> bool {
+    pub fn has_witness(&self) -> bool {
         self.case.evidence.server == Server::Witnessed
     }
 

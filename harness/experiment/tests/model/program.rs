@@ -179,7 +179,7 @@ impl Program {
             command,
             lock,
             ttl: match case.mistake {
-                Some(NoExpiry | SessionLock) => None,
+                Some(NoExpiry | SessionLock | LockLeaks) => None,
                 Some(ExpirySetLater) if command == Command::Take => None,
                 Some(JobLockTooShort) => Some(Nanos::millis(100)),
                 _ if case.shape == Shape::Jobs => Some(JOB_LOCK),
@@ -219,7 +219,10 @@ impl Program {
         if self.is_stopping || (case.is_leaderless() && command == Command::Release) {
             return;
         } else if case.is_leaderless() {
-            return self.worker.on_answer(answer, sent, agenda);
+            if !(case.has(WorkerDies) && self.has_failed) {
+                self.worker.on_answer(answer, sent, agenda);
+            }
+            return;
         } else if case.shape == Shape::Jobs {
             self.seats[0].works &= !(case.has(WorkerDies) && self.has_failed);
             if matches!(answer, Answer::Yes(_)) {

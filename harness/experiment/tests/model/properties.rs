@@ -1,17 +1,16 @@
 //! Compares what the checkers say with the truth.
 use crate::laws::Law;
-use crate::oracle::{Harm, Oracle, longest};
+use crate::oracle::{Oracle, longest};
 use crate::run::Judgement;
 use crate::truth::Span;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Validity};
-use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Property {
     /// A correct program has no violation, and what any violation says has happened.
     NoFalseViolation,
     LastingHarmIsNotGreen,
-    /// Double work that nothing excuses, a repeated job and a wrong token are violations.
+    /// Each harm that breaks a default promise is a violation.
     HarmIsNotExcused,
     FiguresAreTrue,
     CausesAreTrue,
@@ -51,10 +50,9 @@ pub fn of_run(oracle: Oracle, said: &Judgement) -> Vec<Breach> {
         }
     }
     for harm in oracle.harms() {
-        let is_violation = matches!(harm, Harm::UnexcusedDoubleWork | Harm::RepeatedJob | Harm::WrongToken);
         let property = match said.validity() {
             _ if said.is_green() => Property::LastingHarmIsNotGreen,
-            validity if is_violation && validity != Validity::Invalid => Property::HarmIsNotExcused,
+            validity if harm.is_violation() && validity != Validity::Invalid => Property::HarmIsNotExcused,
             _ => continue,
         };
         found.push(breach(property, format!("{harm:?}"), format!("{:?}", said.validity())));
@@ -94,7 +92,7 @@ fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
             }
             Exclusion | StepDown => has_rivals(),
             FinalAgreement => has_rivals() || is_vacant(|state| state.leading),
-            Recovery => is_vacant(|state| state.leading) || is_vacant(|state| state.working),
+            Recovery | Progress => is_vacant(|state| state.leading) || is_vacant(|state| state.working),
             ExactlyOnce => has_repetition,
             OrderedEffects => truth
                 .work
@@ -119,13 +117,7 @@ pub fn of_twins(runs: [(Oracle, &Judgement); 2]) -> Option<Breach> {
     let [harms, others] = runs.map(|(oracle, _)| oracle.harms());
     let [first, second] = runs.map(|(_, said)| said.validity());
     let sources = runs.map(|(oracle, _)| oracle.case.evidence);
-    let lasting = BTreeSet::from([
-        Harm::UnexcusedDoubleWork,
-        Harm::NoLeader,
-        Harm::RepeatedJob,
-        Harm::WrongToken,
-    ]);
-    let shared = harms.intersection(&others).find(|harm| lasting.contains(harm))?;
+    let shared = harms.intersection(&others).find(|harm| harm.is_violation())?;
     let detail = format!("{first:?} and {second:?} with {sources:?}");
     (first != second).then(|| breach(Property::SourcesAgree, format!("{shared:?}"), detail))
 }

@@ -1,7 +1,8 @@
 //! A lock server that keeps its locks across a restart, and its witness.
 use crate::agenda::{Activity, Agenda, Process, Task, name};
-use crate::case::{self, Mistake};
-use splitbrain_core::witness::{LockChange, LockEvent, LockServer, WitnessReport};
+use crate::case::{self, Mistake, Shape};
+use crate::truth::Replicas;
+use splitbrain_core::witness::{Demand, LockChange, LockDemand, LockEvent, LockServer, WitnessReport};
 use splitbrain_core::{self as core, Nanos, Outcome, UnsolicitedEvent, WorldEvent};
 use std::collections::BTreeMap;
 
@@ -52,6 +53,7 @@ pub enum Input {
     },
     /// The witness reads a change that happened at this time.
     Publish(Box<LockEvent>, Nanos),
+    PublishDemand(LockDemand),
     Heartbeat,
 }
 
@@ -60,6 +62,7 @@ pub struct Lock {
     pub holder: Process,
     grant: u64,
     expiry: Option<Nanos>,
+    refused: Replicas,
 }
 
 #[derive(Clone, Default)]
@@ -76,11 +79,15 @@ fn clock(agenda: &Agenda) -> Nanos {
     Nanos(agenda.wall_clock().0.saturating_add_signed(-skew))
 }
 
+fn witness_lag(agenda: &Agenda) -> Nanos {
+    Nanos::millis(5 + agenda.case.seed % 40)
+}
+
 impl Server {
     pub fn boot(&mut self, agenda: &mut Agenda) {
         self.locks.retain(|_, lock| match lock.expiry {
             Some(expiry) => expiry > clock(agenda),
-            None => !agenda.case.has(Mistake::SessionLock),
+            None => !agenda.case.has_session_lock(),
         });
         for (id, lock) in self.locks.clone() {
             self.show(id, lock, LockChange::Found, None, agenda);
@@ -98,7 +105,7 @@ impl Server {
                 let answer = self.execute(request, agenda);
                 agenda.add(Nanos::ZERO, Task::Transmit(request, Some(answer), Nanos::ZERO));
             }
-            Input::Close(process) if agenda.case.has(Mistake::SessionLock) => {
+            Input::Close(process) if agenda.case.has_session_lock() => {
                 self.end(|lock| lock.holder == process, LockChange::Ended, agenda);
             }
             Input::Expire | Input::Close(_) => {}
@@ -115,11 +122,12 @@ impl Server {
                 event.age = agenda.now - happened + Nanos::millis(1);
                 agenda.report(UnsolicitedEvent::Lock(Box::new(*event)));
             }
+            Input::PublishDemand(demand) => agenda.report(UnsolicitedEvent::LockWanted(demand)),
             Input::Heartbeat => {
                 if !self.locks.is_empty() || self.reported == Nanos::ZERO {
                     agenda.report(UnsolicitedEvent::Witness(Box::new(WitnessReport {
                         default_reads: None,
-                        server: match agenda.case.has(Mistake::SessionLock) {
+                        server: match agenda.case.has_session_lock() {
                             true => LockServer::Postgres,
                             false => LockServer::Redis,
                         },
@@ -170,6 +178,11 @@ impl Server {
         match (request.command, held) {
             (Command::Peek, None) => Answer::Yes(0),
             (Command::Take, None) | (Command::Overwrite, _) => self.grant(request, agenda),
+            (Command::Take, Some(lock)) if is_own && case.has(Mistake::LockLeaks) => Answer::Yes(lock.grant),
+            (Command::Take, Some(_)) if case.shape == Shape::Turns => {
+                self.show_demand(request, agenda);
+                Answer::No(Nanos::MAX)
+            }
             (Command::Renew, None) if case.has(Mistake::SilentGrant) => self.grant(request, agenda),
             (Command::Renew, Some(mut lock)) if is_own || case.has(Mistake::ForeignRenewal) => {
                 let start = if case.has(Mistake::GrowingExpiry) {
@@ -205,12 +218,28 @@ impl Server {
             holder: from,
             grant: self.grants,
             expiry: ttl.map(|ttl| clock(agenda) + ttl),
+            refused: 0,
         };
         if let Some(old) = self.locks.insert(id, lock) {
             self.show(id, old, LockChange::Released, Some(from), agenda);
         }
         self.show(id, lock, LockChange::Granted, Some(from), agenda);
         Answer::Yes(lock.grant)
+    }
+
+    /// The witness reports the first refusal of each replica during a grant.
+    fn show_demand(&mut self, request: Request, agenda: &mut Agenda) {
+        let lock = self.locks.get_mut(&request.lock).expect("the lock is held");
+        let host: Replicas = 1 << request.from.host;
+        if lock.refused & host == 0 && agenda.case.evidence.server == case::Server::Witnessed {
+            let demand = LockDemand {
+                key: agenda.case.lock_name(request.lock),
+                by: Some(name(request.from.host)),
+                demand: Demand::Blocked,
+            };
+            agenda.after(witness_lag(agenda), Activity::Server(Input::PublishDemand(demand)));
+        }
+        lock.refused |= host;
     }
 
     /// Sets the timer of the lock, and lets the witness see the change.
@@ -221,7 +250,7 @@ impl Server {
         if agenda.case.evidence.server != case::Server::Witnessed {
             return;
         }
-        let session = agenda.case.has(Mistake::SessionLock);
+        let session = agenda.case.has_session_lock();
         let change = if session && change.is_end() {
             LockChange::Ended
         } else {
@@ -239,7 +268,7 @@ impl Server {
             grant: matches!(change, LockChange::Granted | LockChange::Found).then_some(lock.grant),
             ..LockEvent::new(&agenda.case.lock_name(id), change, Some(name(lock.holder.host)))
         };
-        let lag = Nanos::millis(5 + agenda.case.seed % 40);
+
         // The witness dates an expiry by the clock of the server, even if that has jumped.
         let overdue = if change == LockChange::Expired {
             lock.expiry.map(|expiry| clock(agenda) - expiry)
@@ -247,6 +276,9 @@ impl Server {
             None
         };
         let happened = agenda.now - overdue.unwrap_or_default();
-        agenda.after(lag, Activity::Server(Input::Publish(Box::new(event), happened)));
+        agenda.after(
+            witness_lag(agenda),
+            Activity::Server(Input::Publish(Box::new(event), happened)),
+        );
     }
 }

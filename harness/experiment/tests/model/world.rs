@@ -89,10 +89,13 @@ impl Cluster {
         self.truth.end = end;
         self.truth.forgotten = self.server.forgotten;
         while let Some(task) = self.agenda.next(end + EPILOGUE) {
-            use server::Input::{Heartbeat, Publish};
+            use server::Input::{Heartbeat, Publish, PublishDemand};
             let observes = matches!(
                 task,
-                Task::Run(_, Activity::Observer(_) | Activity::Server(Heartbeat | Publish(..)))
+                Task::Run(
+                    _,
+                    Activity::Observer(_) | Activity::Server(Heartbeat | Publish(..) | PublishDemand(_))
+                )
             );
             if !observes && !matches!(task, Task::Work(..)) {
                 self.execute(task);
