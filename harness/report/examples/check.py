@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Tests the wrong and the right program of each cause, with the whole scorecard.
 
-A right program must pass without a mistake. A wrong one must get its cause, and no other mistake. The program of a
-limit runs only the scenario that shows it, because other faults show other limits.
+A right program must pass without a mistake. A wrong one must get its cause, and no other mistake but those that its
+cause covers. The program of a limit runs only the scenario that shows it, because other faults show other limits.
 """
 
 import argparse
@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import Any
 
 FOLDER = Path(__file__).resolve().parent
-CAUSES = tomllib.loads((FOLDER.parent / "src/causes/catalogue.toml").read_text())["cause"]
+CATALOGUE = tomllib.loads((FOLDER.parent / "src/causes/catalogue.toml").read_text())
+CAUSES = [cause for cause in CATALOGUE["cause"] if "example" in cause]
 # The remedy for VRRP covers only an isolated router. One that is killed or frozen still keeps its address.
 ROWS = {"keepalived.sh": ["--scenario", "leader-is-isolated"]}
 
@@ -48,7 +49,8 @@ def check(name: str, folder: Path, options: argparse.Namespace) -> bool:
     splitbrain = options.splitbrain.resolve()
     exit_code, card = run(cause.get("example", name), cause.get("wrong", ""), flags, folder, splitbrain)
     found = {each["name"]: each["kind"] for each in card.get("causes", [])}
-    others = [each for each, kind in found.items() if kind == "mistake" and each != name]
+    allowed = [name, *cause.get("covers", [])]
+    others = [each for each, kind in found.items() if kind == "mistake" and each not in allowed]
     is_right = not others and (name in found if cause else exit_code == 0)
     seconds = time.monotonic() - began
     word = "ok" if is_right else "FAILED"

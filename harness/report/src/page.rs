@@ -158,9 +158,12 @@ fn full_page(
     let lead = html! {
         @let found = causes::of_run(run);
         @if let Some(sequence) = &found.sequence { div.cause { (sequence.to_html()) } }
-        @for cause in found.causes { div.cause { (cause.to_html()) } }
+        @for cause in &found.causes { div.cause { (cause.to_html()) } }
         @if let Some(costs) = &costs { (clients::cost_table(costs)) }
         (findings.first_screen())
+        @if found.causes.is_empty() {
+            @if let Some(excerpt) = causes::Excerpt::of(run, &attachments.logs) { div.cause { (excerpt.to_html()) } }
+        }
     };
     let sections = html! {
         (lanes::keys_section(keys, timeline))

@@ -54,7 +54,8 @@ impl TerminalOptions {
     }
 }
 
-/// Formats the parts of the result that `options` select. The accounts use the votes and the lines in `logs`.
+/// Formats the parts of the result that `options` select. The accounts use the votes in `logs`. A finding
+/// without a cause gets some of the lines.
 pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options: TerminalOptions) -> String {
     let Facts { timeline, keys } = run.facts();
     let validity = worst_validity(run.verdicts);
@@ -72,7 +73,10 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
     }
     blocks.push(gaps_between_jobs(run));
     let findings = group_anomalies(&run.header.promises, run.verdicts);
-    let account_builder = AccountBuilder::new(run, timeline, logs);
+    // An account in a terminal has no room for lines of the logs.
+    let mut votes = Logs::default();
+    votes.add_votes(logs.votes.iter().copied());
+    let account_builder = AccountBuilder::new(run, timeline, &votes);
     let mut lines = String::new();
     for finding in findings.iter().take(MAX_FINDINGS) {
         match finding.first.anomaly.severity >= options.explains {
@@ -130,6 +134,13 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
             .take(MAX_FINDINGS)
             .map(|cause| cause.to_text(options.width)),
     );
+    if causes.is_empty()
+        && findings
+            .iter()
+            .any(|finding| finding.first.anomaly.severity >= options.explains)
+    {
+        blocks.extend(causes::Excerpt::of(run, logs).map(|excerpt| excerpt.to_text(options.width)));
+    }
     blocks.push(end + &format!("replay: {}\n", show_hidden_chars(run.replay_command)));
     blocks.retain(|block| !block.is_empty());
     blocks.join("\n")

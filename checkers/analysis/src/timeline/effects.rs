@@ -1,6 +1,7 @@
 //! What a fault does, and how large it is. Neither depends on the host that suffers from it.
 
 use crate::fault_log::LoggedFault;
+use serde::Deserialize;
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::impairment::{ConnectionMode, Impairment};
 use splitbrain_core::{Action, Header, Nanos, Skew};
@@ -13,7 +14,8 @@ const JITTER: Nanos = Nanos::millis(100);
 const MESSAGES_IN_A_ROW: u64 = 20;
 
 /// The mechanism of a fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Effect {
     /// All processes end at once.
     Kill,

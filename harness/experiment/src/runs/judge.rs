@@ -393,6 +393,18 @@ impl Run {
         self.page(true)
     }
 
+    fn read_logs(&self, logs: &mut Logs) {
+        let Some(run) = &self.dir else { return };
+        logs.marked_lines = self.marked_lines;
+        let hosts: Vec<_> = self.history.header.hosts.iter().map(|host| host.name).collect();
+        let add = |host, process: &str, time, text: &str| {
+            if !text.starts_with(splitbrain_core::point::RECORDED_LINE) {
+                logs.add(host, process, time, text);
+            }
+        };
+        splitbrain_host::logs::read_timed_lines(run, &hosts, add);
+    }
+
     fn page(&self, is_live: bool) -> String {
         let has = |name| self.dir.as_ref().is_some_and(|run| run.join(name).is_file());
         let here = self.dir.as_ref().map(|_| Path::new("."));
@@ -400,15 +412,8 @@ impl Run {
             let mut attachments = Attachments::new(report);
             attachments.is_live = is_live;
             attachments.logs.add_votes(self.votes.iter().copied());
-            if let Some(run) = &self.dir {
-                attachments.logs.marked_lines = self.marked_lines;
-                let hosts: Vec<_> = self.history.header.hosts.iter().map(|host| host.name).collect();
-                let add = |host, process: &str, time, text: &str| {
-                    if !text.starts_with(splitbrain_core::point::RECORDED_LINE) {
-                        attachments.logs.add(host, process, time, text);
-                    }
-                };
-                splitbrain_host::logs::read_timed_lines(run, &hosts, add);
+            self.read_logs(&mut attachments.logs);
+            if self.dir.is_some() {
                 let schedule = if has("schedule.toml") { "schedule.toml" } else { "." };
                 attachments.next_steps = vec![
                     ("Find the necessary faults", "splitbrain shrink .".into()),
@@ -443,8 +448,12 @@ impl Run {
         let file = file
             .filter(|file| file.is_file())
             .map(|file| file.display().to_string());
-        let mut logs = Logs::default();
+        let mut logs = self.render(Logs::new);
         logs.add_votes(self.votes.iter().copied());
+        let mut anomalies = self.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
+        if anomalies.any(|anomaly| anomaly.severity >= options.explains) {
+            self.read_logs(&mut logs);
+        }
         // The error has this note too.
         let note = if options.precedes_error {
             None

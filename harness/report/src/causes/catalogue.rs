@@ -1,9 +1,11 @@
 //! Reads `catalogue.toml`, and writes the page of each cause.
-use super::clue::Fact;
+use super::clue::{Figure, Harm, Sign, Timing};
 use super::examples;
 use super::terms::Terms;
 use serde::{Deserialize, Serialize};
+use splitbrain_analysis::timeline::Effect;
 use splitbrain_core::Nanos;
+use splitbrain_core::steps::Disturbance;
 use splitbrain_core::writes::WriteProtocol;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -30,18 +32,9 @@ pub enum CauseKind {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Catalogue {
-    pub idle: Idle,
     pub libraries: BTreeMap<String, Library>,
     #[serde(rename = "cause")]
     pub causes: Vec<Cause>,
-}
-
-/// The remedy of some causes for a leader that does no work beside its rival.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Idle {
-    pub causes: Vec<String>,
-    pub remedy: String,
 }
 
 /// A library or a server whose settings remedies name.
@@ -58,10 +51,11 @@ pub(super) struct Library {
     pub source: String,
 }
 
-/// The words of a cause for a program that may have no lock.
+/// The words of a cause for a clue with a certain sign.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct WithoutLock {
+pub(super) struct Variant {
+    pub sign: Sign,
     pub title: Option<String>,
     pub remedy: String,
 }
@@ -75,13 +69,15 @@ pub(super) struct Cause {
     pub title: String,
     pub explanation: String,
     pub remedy: String,
-    /// Replaces the title and the remedy if no witness has seen a lock.
-    pub without_lock: Option<WithoutLock>,
-    /// File of the right program.
+    pub variant: Option<Variant>,
+    /// File of the right program. A cause that no scenario shows in one of the examples has none.
+    #[serde(default)]
     pub example: String,
     /// The definitions that make this program wrong.
+    #[serde(default)]
     pub wrong: String,
     /// The scenario in which the wrong program shows the cause.
+    #[serde(default)]
     pub row: String,
     pub source: String,
     /// Advice for each library.
@@ -92,30 +88,29 @@ pub(super) struct Cause {
     writes: BTreeMap<WriteProtocol, String>,
     /// The cause that has these writes.
     writes_as: Option<String>,
-    /// Further facts that follow from the cause. They do not identify it.
+    /// Signs of which each refutes all rules.
     #[serde(default)]
-    pub explains: Vec<Fact>,
-    /// Whether the step-down of an old leader rules the cause out for its run.
+    pub refuted_by: Vec<Sign>,
+    /// The causes that follow from this one.
     #[serde(default)]
-    pub never_steps_down: bool,
+    pub covers: Vec<String>,
     #[serde(rename = "rule")]
     pub rules: Vec<Rule>,
 }
 
-/// One way to identify a cause.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+/// One way to identify a cause. An empty list of effects or timings accepts all.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Rule {
-    pub shows: Fact,
-    /// Facts that any runs must show too.
-    #[serde(default)]
-    pub needs: Vec<Fact>,
-    /// Facts that no run may show.
-    #[serde(default)]
-    pub unless: Vec<Fact>,
-    /// Facts that only the trial of a step may show. In a scenario, they show that the harm needs no such fault.
-    #[serde(default)]
-    pub only_in_trials: Vec<Fact>,
+    pub harm: Vec<Harm>,
+    pub effect: Vec<Effect>,
+    pub disturbance: Option<Disturbance>,
+    pub timing: Vec<Timing>,
+    pub shows: Vec<Sign>,
+    pub unless: Vec<Sign>,
+    /// Bounds of figures, in failure timeouts.
+    pub at_least: BTreeMap<Figure, f64>,
+    pub below: BTreeMap<Figure, f64>,
     pub evidence: String,
 }
 
@@ -173,15 +168,14 @@ impl Cause {
             page += &format!("- [{library}]({source}): {}\n", terms.fill(advice, None));
         }
         page.extend(self.writes().values().map(|write| format!("- {write}\n")));
-        page += if self.settings.is_empty() && self.writes().is_empty() {
-            ""
-        } else {
-            "\n"
-        };
-        let right = examples::counterparts(&self.example, wrong).join("\n\n");
-        let language = examples::language(&self.example);
-        page += &format!("{before}, as the scenario `{row}` shows:\n\n```{language}\n{wrong}```\n\n");
-        page + &format!("{after}:\n\n```{language}\n{right}\n```\n\nSource: {source}\n")
+        page = page.trim_end().to_string() + "\n\n";
+        if !self.example.is_empty() {
+            let right = examples::counterparts(&self.example, wrong).join("\n\n");
+            let language = examples::language(&self.example);
+            page += &format!("{before}, as the scenario `{row}` shows:\n\n```{language}\n{wrong}```\n\n");
+            page += &format!("{after}:\n\n```{language}\n{right}\n```\n\n");
+        }
+        page + &format!("Source: {source}\n")
     }
 }
 

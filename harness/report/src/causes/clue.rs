@@ -1,314 +1,367 @@
-//! The facts that one run can show about a cause. The rules of the catalogue name them.
+//! The fields of a clue. The rules of the catalogue match them.
 use serde::Deserialize;
+use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_analysis::timeline::Effect;
+use splitbrain_core::steps::Disturbance;
 use splitbrain_core::writes::WriteProtocol;
 use splitbrain_core::{Name, Nanos};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// A kind of fact. A *rival* is a host that was elected during the reign of another one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+/// The part that the host of a clue had in an anomaly. Its *rival* is the other host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Fact {
-    /// A host worked beside the leader after its own step-down.
-    WorkedAfterStepDown,
-    /// The same, but the checkers have not proven that both worked at once.
-    WorkedLate,
-    /// The rows of two hosts alternate many times, although their reigns did not overlap.
-    WroteAfterStepDown,
-    /// Two hosts went on writing or running jobs after a fault, and the plan does not show what they believed.
-    KeptWriting,
-    /// The same, while the server showed that the lock of one of them had passed to the other.
-    WorkedBeyondLock,
-    /// An old leader wrote shortly after its pause, and then stopped.
-    WroteAfterPause,
-    /// The same after the servers had lost its lock.
-    WroteAfterLostLock,
-    /// A leader kept its role beside a rival long after it had reached the servers again.
-    IgnoredRival,
-    /// A leader kept its role for as long as the servers were silent.
-    LedThroughSilence,
-    /// It then stepped down, but more than a lease after the network had returned.
-    AwaitedRetransmission,
-    /// A leader kept its role for as long as its requests failed.
-    LedThroughErrors,
-    /// A leader stepped down while the servers were silent, but after the election of a rival.
-    LateInSilence,
-    /// The same while its requests failed.
-    LateInErrors,
-    /// A leader that reached the servers stepped down, but later than the lease explains.
-    LateInContact,
-    /// A leader whose wall clock was set back had a rival.
-    LateWithClockBack,
-    /// A leader had a rival, and the run does not tell why.
-    Overstayed,
-    /// A leader had a rival after a pause, and stepped down soon.
-    BrieflyAfterPause,
-    /// A leader had a rival after the servers had lost its lock, and stepped down soon.
-    BrieflyAfterLostLock,
-    /// A leader had a rival sooner after SIGTERM than its lease can end.
-    RivalEarlyInShutdown,
-    /// A leader had a rival later in its shutdown, or one that only its writes show.
-    RivalLateInShutdown,
-    /// A host began to lead while it reached no server.
-    ClaimedWithoutServer,
-    /// An old leader led again directly after its restart, beside its successor.
-    ClaimedAfterRestart,
-    /// A host that had waited for the lock through a silence of more than a lease began to lead without a new claim.
-    ClaimedAfterLongWait,
-    /// A standby whose wall clock was ahead became the rival of a healthy leader.
-    ClaimedWithClockAhead,
-    /// A healthy leader had a rival directly after a standby had got SIGTERM.
-    RivalAfterOtherShutdown,
-    /// Without a fault, a second host began one lease after the first one.
-    OutlivedLease,
-    /// Two hosts were elected at the same moment, although the lock had kept them apart before.
-    ElectedAtOnce,
-    /// Two hosts led without a fault, at another time.
-    TwoWithoutFault,
-    /// A leader kept its role after one of its processes was killed or stopped.
-    LedWithoutProcess,
-    /// A router of VRRP had a rival during a partition.
-    TwoRouters,
-    /// Members without a quorum had a leader on each side of a partition.
-    LedOnBothSides,
-    /// Two members stayed leaders after the fault between them had ended.
-    StayedApart,
-    /// Two members were elected at about the same time, and both stayed.
-    StayedTied,
-    /// A member that had restarted began to lead beside the leader, and both stayed.
-    StartedApart,
-    /// A leader went on while it reached no majority.
-    LedInMinority,
-    /// A member began to lead while it reached no majority.
-    ElectedInMinority,
-    /// A leader that had restarted led again without a majority.
-    ResumedAsMember,
-    /// The leader changed again and again while links were cut, and each member reached a majority.
-    FlappedInCut,
-    /// A standby that returned from a partition deposed the leader.
-    DeposedByReturn,
-    /// An old leader that returned from a partition deposed its successor.
-    DeposedByOldLeader,
-    /// A member that had restarted deposed the leader.
-    DeposedByRestart,
-    /// An epoch had a second reign after a restart.
-    EpochRepeated,
-    /// Nobody led after a crash, not even a process that started after the lease.
-    LockOutlivedHolder,
-    /// Nobody succeeded a leader that was paused or cut off.
-    LockOutlivedContact,
-    /// A database kept the session and the lock of a leader that was paused or cut off.
-    SessionOutlivedContact,
-    /// Nobody succeeded a leader for as long as a fault had removed it, and the run shows nothing more.
-    NotSucceeded,
-    /// A host that had stepped down did not take the free lock.
-    StayedOutAfterLoss,
-    /// A host whose requests had failed did not take the free lock.
-    StayedOutAfterErrors,
-    /// Nobody led after an outage of all servers.
-    VacantAfterOutage,
-    /// Nobody led or worked while a minority of replicated servers had failed.
-    StalledByOneServer,
-    /// Nobody led, and the run shows nothing more.
-    Vacant,
-    /// The work or the jobs ended with a fault, and the processes lived.
-    WorkEnded,
-    /// Two undisturbed hosts started one job at the same moment, and most other jobs ran once.
-    JobTakenAtOnce,
-    /// Several hosts ran most jobs, and had read one object before either changed it.
-    JobsRacedFor,
-    /// A host read the work before another one had stored a job, and then stored this job too.
-    JobReadAsOpen,
-    /// Two hosts took turns or ran one job, although the lock server had answered neither since its fault.
-    WorkedWithoutServer,
-    /// A replica that was late repeated a job.
-    JobRepeatedLate,
-    /// Without a fault, several hosts ran most jobs.
-    JobsRanEverywhere,
-    /// Undisturbed workers completed one job of a queue twice, at least a lease apart.
-    JobHandedOutAgain,
-    /// A job ran again after a fault had hit its worker.
-    JobInterrupted,
-    /// A worker that was paused or cut off finished a job after another run of it had begun.
-    JobOutlivedLock,
-    /// After such a job, further ones ran twice while no fault was active.
-    JobRepeatedAfterLateEnd,
-    /// A job ran again because its worker had lost the servers before its end.
-    JobNotRecorded,
-    /// A job began again while its worker finished it after SIGTERM, and before its lock could expire.
-    JobRivalEarlyInShutdown,
-    /// The same at a time at which the lock may have expired.
-    JobRivalLateInShutdown,
-    /// A running job began again on a host whose wall clock was ahead of that of its worker.
-    JobTakenByClock,
-    /// A job ran again after the servers had lost their locks.
-    JobLockLost,
-    /// Two hosts issued one serial number at nearly the same time, and the wall clock of one was ahead.
-    NumberTakenByClock,
-    /// The serial numbers began again after the kill of a server.
-    NumbersRestarted,
-    /// A job ran again after a fault, which may have come after its end.
-    JobRepeatedAfterFault,
-    /// A replica wrote for the job of another one, after it had waited for its server for more than a lease.
-    JobWrittenAfterStall,
-    /// Without a fault, several replicas ran a job of their start.
-    JobRanAtEachStart,
-    /// A turn came too early, directly after the first request of a replica that had just started.
-    TurnFollowedStart,
-    /// A turn came too early, after one that was late by more than half of the period.
-    TurnFollowedLateOne,
-    /// Two turns overlapped while the network or a server was slow.
-    TurnSlowedDown,
-    /// Two short turns overlapped without a fault.
-    TurnsOverlappedWithoutFault,
-    /// Without a fault, a turn that another one overlapped took about a lease, or more.
-    TurnLongerThanLease,
-    /// A fault held up a turn for most of a lease, and another one overlapped it.
-    TurnOutlivedLock,
-    /// Two turns overlapped after the servers had lost their locks.
-    TurnLockLost,
-    /// A job ran again when its local time occurred for the second time.
-    JobInRepeatedHour,
-    /// No job ran when the local time went forward.
-    TickInSkippedHour,
-    /// A tick fell into a fault, and no replica ran its job afterwards.
-    TickNotCaughtUp,
-    /// The job of a tick started, and no replica finished it.
-    JobNotFinished,
-    /// Two reigns wrote with one token.
-    TokenRepeated,
-    /// A new reign wrote with a lower token.
-    TokenFell,
-    /// The resource accepted a late row with a lower token.
-    StaleTokenAccepted,
-    /// The resource accepted a write that the network had held until a successor wrote.
-    HeldWriteAccepted,
-    /// The same, although its token was lower than that of the successor.
-    HeldTokenAccepted,
-    /// The resource accepted a job again after the answer to its write was lost.
-    RetryAccepted,
-    /// A write that rests on a read was held until a rival had passed, and then did harm.
-    ActedOnOldCheck,
-    /// The answer to a read was held until a rival had passed, and its receiver then led or worked too.
-    ActedOnOldRead,
-    /// A request that follows another change was held until a rival had passed, and then did harm.
-    CameAfterRival,
-    /// The answer to a change was held until a rival had passed, and its receiver then led or worked too.
-    ActedOnLateAnswer,
-    /// A host died between a change and its next request, and nobody went on.
-    CrashedBetweenSteps,
-    /// A host died after a change of an object for which the others then kept asking, and nobody went on.
-    CrashedInLock,
-    /// A change lost its answer, and harm followed.
-    HarmedByLostAnswer,
-    /// A read lost its answer, and its sender then led or worked too.
-    WentOnWithoutAnswer,
-    /// A primary acknowledged writes beside its successor, and they are lost.
-    WroteBesideSuccessor,
-    /// A primary acknowledged writes that no other host had, and they are lost.
-    LostUnreplicated,
-    /// A host renewed or overwrote the lock of its successor.
-    RenewedForeignLock,
-    /// A host deleted the lock of another one.
-    ReleasedForeignLock,
-    /// A server showed a lock that nothing ends.
-    GrantedWithoutExpiry,
-    /// A lock got its expiry from a second request.
-    ExpirySetLater,
-    /// Each renewal raised the time to live.
-    ExpiryGrew,
-    /// A host led beside the holder of the lock, and its process never had a grant.
-    LedWithoutGrant,
-    /// The same for one unit of work.
-    WorkedOnceWithoutGrant,
-    /// A leader released its lock, and went on.
-    LedAfterOwnRelease,
-    /// The lock of a healthy leader expired, and no leader ever renewed it.
-    NeverRenewed,
-    /// A leader that reached the servers again sent no further renewal, and went on.
-    RenewalsEnded,
-    /// A leader that had renewed its lock sent no request at all after the end of its servers, and went on.
-    RequestsEnded,
-    /// A running host did not take a lock that the servers showed as free.
-    LeftLockFree,
-    /// A host kept renewing the lock while nobody worked.
-    HeldWithoutWork,
-    /// A host got the lock and kept renewing it, but never began to work.
-    NeverStartedWork,
-    /// Two hosts got the same lock, one after the other, for the same job.
-    JobLockEnded,
-    /// An anomaly shows none of the other facts.
-    Unexplained,
-    /// A leader stepped down in time while the servers were silent.
-    InTimeInSilence,
-    /// A leader stepped down in time while its requests failed.
-    InTimeInErrors,
-    /// Another host succeeded a leader that could not release its lock, and the expiry of this lock does not grow.
-    LockExpired,
-    /// Another host succeeded a leader that was killed, sooner than a lease can end.
-    CrashFreedLock,
-    /// This took about one lease.
-    CrashCostLease,
-    /// The successor of a leader with SIGTERM came about one lease after its step-down.
-    ShutdownCostLease,
-    /// It came sooner.
-    ShutdownWasQuick,
+pub(super) enum Harm {
+    /// It still led after the election of its rival.
+    Overstay,
+    /// It began to lead beside its rival.
+    Intrusion,
+    /// It worked beside its rival, whatever it believed.
+    DoubleWork,
+    /// It kept a role that no lock protects: that of a member, of a primary, or an address.
+    Split,
+    /// Two members stayed leaders after all faults.
+    LastingSplit,
+    /// A member led without a majority.
+    Minority,
+    /// A member led in an epoch that had a leader.
+    RepeatedEpoch,
+    /// A healthy leader was deposed.
+    Disruption,
+    /// It did not lead while nobody did.
+    Vacancy,
+    /// It had the lock that the others waited for.
+    Blockade,
+    /// It was to do the work, and nobody worked.
+    Idleness,
+    /// It ran a job, which its rival then repeated.
+    FirstRun,
+    /// It repeated a job.
+    SecondRun,
+    /// Its turn overlapped another one.
+    BrokenTurn,
+    /// A turn came before the end of the period.
+    EarlyTurn,
+    /// No job ran at a tick.
+    MissedTick,
+    /// A job ran twice at one local time.
+    RepeatedTick,
+    /// It began the job of a tick, and nobody finished it.
+    UnfinishedJob,
+    /// The resource accepted its write after that of its successor.
+    LateWrite,
+    /// Writes that it had acknowledged are lost.
+    LostWrites,
+    /// It changed the lock of its rival.
+    ForeignRequest,
+    /// Its lock had no expiry.
+    MissingExpiry,
+    /// The time to live of its lock grew.
+    GrowingExpiry,
+    /// Two hosts led or worked directly after a trial had disturbed a request of this one.
+    OverlapAfterStep,
+    /// Nobody went on after such a trial.
+    VacancyAfterStep,
+    /// No anomaly: its successor came after its SIGTERM.
+    Handover,
 }
 
-/// A fact, with the names and the figures for its sentence.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Clue {
-    pub fact: Fact,
+/// When the part of the host ended, or for an intrusion or a second run when it began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Timing {
+    /// While the fault lasted.
+    InFault,
+    /// Within the time that a running host may need to notice its loss.
+    Prompt,
+    /// Later, but a request from a silence can still have waited for its retransmission.
+    Retransmission,
+    /// Later than any fault explains.
+    Late,
+}
+
+/// One observation. It says what the history shows, and not why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Sign {
+    // About the run.
+    /// The anomaly is a violation.
+    Violation,
+    /// The run had no fault before the anomaly.
+    NoFault,
+    /// Two hosts had led or worked before the first fault, so no fault is needed for this anomaly.
+    FailsWithoutFault,
+    /// The log shows the end of each job.
+    JobEnds,
+    /// The keys of the jobs are serial numbers.
+    SerialNumbers,
+    /// The replicas show their elections, and not only their work.
+    Claims,
+    /// No witness has seen any lock.
+    NoLockSeen,
+    /// A time or a session ends each lock, or a leader that could not release its lock had a successor.
+    LocksExpire,
+    /// The hosts elect among themselves.
+    Members,
+    /// The plan accepts a leader on each side of a partition.
+    NoQuorum,
+    /// A leader has stepped down while it reached no majority.
+    ChecksQuorum,
+    /// The hosts are routers of VRRP.
+    Vrrp,
+    /// The replicas work only at their starts.
+    WorkAtStart,
+    /// The keys of the jobs may come from a timer. Serial numbers and random ids do not.
+    Ticks,
+    /// Outside of faults, most jobs ran on several hosts.
+    MostRepeat,
+    /// Just before and after this anomaly, the lock kept the replicas apart.
+    Exception,
+
+    // About the faults on the host.
+    /// There is one, or more.
+    Disturbed,
+    /// Neither it nor its rival has had one whose aftermath can still last.
+    Calm,
+    /// The first run of the job began during one.
+    BeganInFault,
+    /// There is more than one.
+    SeveralFaults,
+    /// One is a pause.
+    Paused,
+    /// One has set its wall clock back.
+    ClockBack,
+    /// One has set its wall clock ahead.
+    ClockAhead,
+    /// The host stepped down when its clock was right again, and before it reached a server.
+    FollowedClock,
+    /// One has hit all replicas.
+    Outage,
+    /// The fault has stopped a minority of replicated servers.
+    SpareServer,
+    /// The fault has separated it from its rival, or from all other hosts.
+    Apart,
+    /// It reached no majority of the members.
+    InMinority,
+    /// Its rival reached none.
+    RivalInMinority,
+    /// A standby had just got SIGTERM.
+    StandbyStopped,
+
+    // About its role.
+    /// It had a rival.
+    Rival,
+    /// The run has tested whether this standby takes over.
+    Checked,
+    /// It stepped down by itself.
+    SteppedDown,
+    /// It has led before.
+    HasLed,
+    /// It still claimed to lead.
+    Leads,
+    /// Its reign began during a fault, beside a leader, or with its restart. It may never have had a grant.
+    DoubtfulStart,
+    /// It led directly after a restart, and had led before.
+    Resumed,
+    /// A sampled status showed its old reign again after a fault.
+    Returned,
+    /// It claimed an epoch that it or its rival had claimed before.
+    SameEpoch,
+    /// Its process began shortly before the anomaly, or during it.
+    Restarted,
+    /// Its rival led first, and no fault has hit it since.
+    RivalHealthy,
+    /// Its process was new, or a fault still acted on it.
+    Unready,
+    /// A host that was ready took over later, so it was only slow.
+    TakenLater,
+    /// Its work had ended for good when its rival began.
+    WorkStopped,
+    /// It has worked since it got the lock.
+    Worked,
+    /// It worked at the end of the anomaly too.
+    KeptWorking,
+
+    // About its lock.
+    /// No server has granted its process any lock, while its rival had one.
+    NeverGranted,
+    /// It released the lock.
+    Released,
+    /// The lock expired.
+    Expired,
+    /// No holder has ever renewed the lock.
+    NeverRenewed,
+    /// It renewed the lock.
+    Renewed,
+    /// The server then gave the same lock to its rival.
+    PassedOn,
+    /// The lock was then granted to it at once.
+    TookOver,
+    /// The lock lasts as long as a connection to a database.
+    Session,
+    /// Nothing ends the lock.
+    Permanent,
+    /// The servers showed the lock as free.
+    LockFree,
+    /// The servers still showed the lock of an earlier reign.
+    LeftOver,
+
+    // About its requests.
+    /// It sent one in the last lease before the fault.
+    Asked,
+    /// It sent one after the fault.
+    AskedAgain,
+    /// The servers have accepted none since the start of the fault.
+    Unconfirmed,
+    /// It and another host had read one object before either changed it.
+    Raced,
+    /// That object holds the results of the work.
+    RacedForWork,
+    /// A third host, which had run the job before, changed its claim between the two runs.
+    FormerWorkerWrote,
+    /// The disturbed request is a read.
+    Reads,
+    /// The server refused it.
+    Refused,
+    /// It rests on a read.
+    AfterRead,
+    /// It follows a change.
+    AfterChange,
+    /// At other times, a second change of the same object has followed it.
+    BeforeChange,
+    /// It is a part of the work, and was held for most of a lease.
+    HeldWork,
+    /// It is about an object that decides nothing, such as a heartbeat.
+    BesideLock,
+    /// The host is one of the anomaly.
+    Involved,
+    /// The trial stopped the host after the request, while it had a lock.
+    StoppedInLock,
+    /// The others kept asking for an object that it had changed.
+    KeptClaim,
+
+    // About the job or the write.
+    /// The first run went on after the second one had begun.
+    StillRunning,
+    /// The first run never logged its end.
+    BrokenOff,
+    /// The first run logged its end before the fault.
+    Complete,
+    /// The second worker was behind the first one, by its clock or by a pause.
+    CameLate,
+    /// The serial numbers began again.
+    CounterRestarted,
+    /// The local time went forward.
+    TimeSkipped,
+    /// The token is that of the previous writer.
+    SameToken,
+    /// The token is lower.
+    LowerToken,
+    /// The write is from a reign that began after that of the previous writer.
+    NewReign,
+    /// The network held the write.
+    Held,
+    /// The write repeats one whose answer was lost.
+    Retry,
+    /// The rows of two hosts alternate many times, although their reigns did not overlap.
+    Alternating,
+}
+
+/// A duration that a rule can bound, and that its sentence can show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Figure {
+    /// Of the fault.
+    Outage,
+    /// From the start of the fault to that of the harm.
+    Delay,
+    /// From the start of the fault to the end of the host's part.
+    Stay,
+    /// From the end of all faults to the end of the host's part.
+    Contact,
+    /// Of the harm.
+    Span,
+    /// In which both hosts led or worked.
+    Overlap,
+    /// From the start of the reign, the job or the turn to that of the rival.
+    Age,
+    /// From the host's step-down, release or last request to the end of its part.
+    Since,
+    /// For which the lock lasted, or was free.
+    Lock,
+}
+
+/// A fault as one host has felt it, for the time in which it certainly acted.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hit<'a> {
+    pub fault: &'a LoggedFault,
+    pub effect: Effect,
+    pub from: Nanos,
+    pub to: Nanos,
+}
+
+/// What the history shows about one host and one fault of an anomaly.
+#[derive(Clone, Debug)]
+pub(super) struct Clue<'a> {
+    pub harm: Harm,
     pub host: Name,
-    /// The rival, or the successor.
-    pub other: Option<Name>,
-    /// The duration that the fact is about.
-    pub time: Nanos,
-    /// Time by which `host` was late.
-    pub late: Nanos,
-    /// Description of the fault, name of the job, or the tokens.
-    pub detail: String,
-    /// The step before the one in `detail`.
+    pub rival: Option<Name>,
+    /// The period of the harm.
+    pub from: Nanos,
+    pub to: Nanos,
+    pub hit: Option<Hit<'a>>,
+    pub disturbance: Option<Disturbance>,
+    pub timing: Option<Timing>,
+    pub signs: BTreeSet<Sign>,
+    pub figures: BTreeMap<Figure, Nanos>,
+    /// The lock, the job, the tick, the tokens or the request.
+    pub object: String,
+    /// The request before the disturbed one, and the one that would have followed it.
     pub earlier: String,
-    /// Whether the fact belongs to an anomaly. Other facts show what the program does right, or what it could save.
-    pub is_harm: bool,
-    /// Whether the work of `host` had ended before the election of `other`.
-    pub is_idle: bool,
-    /// Whether `host` stepped down by itself in the end.
-    pub has_ended: bool,
-    /// Protocol of the write that the fact is about.
+    pub later: String,
     pub protocol: Option<WriteProtocol>,
 }
 
-/// A clue, and the index of its run.
-pub(super) type Found<'a> = (usize, &'a Clue);
+/// The clues of one incident. It gets at most one cause.
+pub(super) type Incident<'a> = Vec<Clue<'a>>;
 
-impl Clue {
-    pub fn new(fact: Fact, host: Name) -> Clue {
+impl Clue<'_> {
+    pub fn new(harm: Harm, host: Name, from: Nanos, to: Nanos) -> Self {
         Clue {
-            fact,
+            harm,
             host,
-            other: None,
-            time: Nanos::ZERO,
-            late: Nanos::ZERO,
-            detail: String::new(),
+            rival: None,
+            from,
+            to,
+            hit: None,
+            disturbance: None,
+            timing: None,
+            signs: BTreeSet::new(),
+            figures: [(Figure::Span, to - from)].into(),
+            object: String::new(),
             earlier: String::new(),
-            is_harm: false,
-            is_idle: false,
-            has_ended: false,
+            later: String::new(),
             protocol: None,
         }
     }
 
-    pub fn beside(self, other: Name, late: Nanos) -> Clue {
-        let other = Some(other);
-        Clue { other, late, ..self }
+    pub fn beside(mut self, rival: Name) -> Self {
+        self.rival = Some(rival);
+        self
     }
 
-    pub fn lasting(self, time: Nanos) -> Clue {
-        Clue { time, ..self }
+    pub fn about(mut self, object: impl Into<String>) -> Self {
+        self.object = object.into();
+        self
     }
 
-    pub fn about(self, detail: impl Into<String>) -> Clue {
-        let detail = detail.into();
-        Clue { detail, ..self }
+    /// Adds `sign` if it `holds`.
+    pub fn note(mut self, sign: Sign, holds: bool) -> Self {
+        self.signs.extend(holds.then_some(sign));
+        self
+    }
+
+    pub fn measure(mut self, figure: Figure, time: impl Into<Option<Nanos>>) -> Self {
+        self.figures.extend(time.into().map(|time| (figure, time)));
+        self
     }
 }

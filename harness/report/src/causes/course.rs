@@ -1,75 +1,46 @@
-//! Reduces a history to what the clues need: who led, who worked, and how each fault affected each host.
+//! Gathers the timelines of a run, and relates a clue to the faults on its host.
+use super::clue::{Clue, Figure, Hit, Sign, Timing};
 use crate::Run;
-use splitbrain_analysis::election_locks::{self, ElectionLock};
+use splitbrain_analysis::activity::{Activity, Runs};
+use splitbrain_analysis::election_locks::{self, Hold};
+use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::steps::CaughtSteps;
+use splitbrain_analysis::timeline::{Effect, Impact, Impacts, Place, notice_time};
 use splitbrain_core::belief::{ReignEndReason, ReignInterval};
-use splitbrain_core::deploy::WriterRun;
-use splitbrain_core::event::FaultStep;
-use splitbrain_core::fault_periods::FaultPeriods;
-use splitbrain_core::impairment::{ConnectionMode, Impairment};
+use splitbrain_core::failover::separates;
+use splitbrain_core::impairment::Impairment;
 use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::steps::StepEvent;
-use splitbrain_core::{
-    Action, Anomaly, Body, Epoch, Event, Guarantee, HostRole, Link, Name, Nanos, Plan, Skew, SkewedClocks,
-};
+use splitbrain_core::{Action, Anomaly, Body, Event, Guarantee, HostRole, Name, Nanos, Plan, Validity};
 use std::collections::BTreeMap;
 
 /// Time by which an event can be late on a busy machine.
 pub(super) const SLACK: Nanos = Nanos::millis(500);
+/// Name of the checker that tests the patterns of the plan.
+const SIGNALS: &str = "signals";
 
-pub(super) struct Reign {
-    pub host: Name,
-    pub epoch: Epoch,
-    pub from: Nanos,
-    /// Last time at which the host certainly led.
-    pub until: Nanos,
-    /// Time at which the host showed that it no longer leads, or at which its process ended by itself.
-    pub gave_up: Option<Nanos>,
-    /// Time from which the host certainly did not lead, or the end of the run.
-    pub ended: Nanos,
+/// The times of a reign.
+pub(super) trait Times {
+    fn from(&self) -> Nanos;
+    /// Returns the last time at which the host certainly led.
+    fn until(&self) -> Nanos;
+    /// Returns the time from which it certainly did not, or [`Nanos::MAX`].
+    fn ended(&self) -> Nanos;
 }
 
-/// A fault, for the time in which it certainly acted.
-pub(super) struct Fault {
-    pub id: u32,
-    /// The fault can have acted from this time on.
-    requested: Nanos,
-    pub from: Nanos,
-    pub to: Nanos,
-    pub action: Action,
-    pub description: String,
-}
+impl Times for ReignInterval {
+    fn from(&self) -> Nanos {
+        self.first_evidence.time
+    }
 
-/// What a fault does to one host that can lead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
-    Killed,
-    Terminated,
-    Paused,
-    /// One of its processes is killed or stopped.
-    LosesProcess,
-    /// No server answers.
-    Silence,
-    /// Its open connections are silent, and new ones work.
-    DeadConnections,
-    /// Each server refuses its requests.
-    Errors,
-    ClockBack,
-    ClockAhead,
-    /// The servers end the lock early.
-    LosesLock,
-    /// A minority of replicated servers is down.
-    LosesServer,
-    Other,
-}
+    fn until(&self) -> Nanos {
+        self.definitely_led_until().time
+    }
 
-pub(super) struct Job {
-    pub key: String,
-    pub host: Name,
-    pub from: Nanos,
-    /// Time of the line `finished`.
-    pub finished: Option<Nanos>,
+    fn ended(&self) -> Nanos {
+        self.end.as_ref().map_or(Nanos::MAX, |(at, _)| at.time)
+    }
 }
 
 /// The course of a run, or of one of its keys.
@@ -79,240 +50,167 @@ pub(super) struct Course<'a> {
     pub shape: LeaderShape,
     /// The failure timeout.
     pub lease: Nanos,
+    /// The time that a running leader may need to notice its loss.
+    pub notice: Nanos,
     pub end: Nanos,
-    pub reigns: Vec<Reign>,
-    pub faults: Vec<Fault>,
-    pub work: BTreeMap<Name, Vec<Nanos>>,
-    pub jobs: Vec<Job>,
-    pub rows: Vec<WriterRun>,
-    pub starts: Vec<(Name, Nanos)>,
-    /// The servers without the one that only holds the effects.
-    pub servers: Vec<Name>,
+    /// The hosts that can lead or work.
+    pub candidates: Vec<Name>,
+    pub reigns: &'a [ReignInterval],
+    /// Whether a pattern may have missed a step-down, which makes each old leader seem to go on.
+    pub doubts_claims: bool,
+    pub jobs: Runs,
+    /// The injected faults, each with its own effect.
+    pub faults: Vec<Hit<'a>>,
     /// What the witnesses have seen, of all keys.
     pub grants: &'a GrantLog,
-    pub locks: Vec<ElectionLock<'a>>,
+    /// The grants of the locks that decide who leads.
+    pub holds: Vec<Hold<'a>>,
     /// The requests of each host, in the order of their sending.
     pub steps: BTreeMap<Name, Vec<StepEvent>>,
     pub caught_steps: CaughtSteps,
-    /// Whether a line has contradicted the guessed patterns. Only the work then shows the end of a reign.
-    is_contradicted: bool,
+    impacts: Impacts<'a>,
+    servers: Vec<Name>,
+    /// The times of each host's work, or else of its jobs.
+    work: BTreeMap<Name, Vec<Nanos>>,
+    starts: Vec<(Name, Nanos)>,
 }
 
-impl Fault {
-    pub fn duration(&self) -> Nanos {
-        self.to - self.from
+fn work_times(run: &Run, activity: &Activity) -> BTreeMap<Name, Vec<Nanos>> {
+    let mut work = BTreeMap::<_, Vec<_>>::new();
+    for shift in activity.work.shifts(|_, _, _| false) {
+        let times = shift.lines.iter().map(|line| line.acted());
+        work.entry(shift.host).or_default().extend(times);
     }
+    if work.is_empty() {
+        for start in activity.jobs.iter().flat_map(|jobs| &jobs.starts) {
+            if let Some(host) = run.events.get(start.index as usize).and_then(|event| event.body.host()) {
+                work.entry(host).or_default().push(start.time);
+            }
+        }
+    }
+    work.values_mut().for_each(|times| times.sort());
+    work
 }
 
 impl<'a> Course<'a> {
     /// `events` and `reigns` are those of the run, or of one key.
-    pub fn new(run: &'a Run<'a>, grants: &'a GrantLog, events: &[Event], reigns: &[ReignInterval]) -> Course<'a> {
-        let plan = &run.header.plan;
-        let hosts = &run.header.hosts;
-        let mut servers: Vec<_> = hosts
-            .iter()
-            .filter(|host| host.is_replica())
-            .map(|host| host.name)
-            .collect();
-        if let Some(receiver) = plan.receiver(hosts) {
-            // Replicas that send their work to a receiver may elect among themselves, so a lock server needs a sign.
-            let has_witness = |server: &Name| grants.witnesses().contains_key(server);
-            servers.retain(|server| has_witness(server) || (*server != receiver && plan.may_hold_locks(*server)));
-        } else if let Some(effects) = plan.deploy.effects.as_ref().filter(|_| servers.len() == 2)
-            && plan.deploy.server_kinds().is_empty()
-        {
-            servers.retain(|server| Some(*server) != effects.host(hosts));
-        }
-        let shape = plan.shape();
-        let mut course = Course {
-            run,
-            plan,
-            shape,
-            lease: run.header.failure_timeout(),
-            end: run.events.last().map_or(Nanos::ZERO, |event| event.time),
-            reigns: Vec::new(),
-            faults: Vec::new(),
-            work: BTreeMap::new(),
-            jobs: Vec::new(),
-            rows: Vec::new(),
-            starts: Vec::new(),
-            servers,
-            grants,
-            locks: Vec::new(),
-            steps: BTreeMap::new(),
-            caught_steps: CaughtSteps::default(),
-            is_contradicted: events
-                .iter()
-                .any(|event| matches!(event.body, Body::Contradicted { .. })),
-        };
+    pub fn new(
+        run: &'a Run<'a>,
+        faults: &'a FaultLog,
+        grants: &'a GrantLog,
+        events: &[Event],
+        reigns: &'a [ReignInterval],
+    ) -> Course<'a> {
+        let header = run.header;
+        let shape = header.plan.shape();
+        let end = run.events.last().map_or(Nanos::ZERO, |event| event.time);
+        let mut caught_steps = CaughtSteps::default();
+        let mut steps = BTreeMap::<_, Vec<StepEvent>>::new();
+        let mut starts = Vec::new();
         for event in run.events {
-            course.caught_steps.apply_event(event, shape);
-            if let Body::Step(host, step) = &event.body {
-                course.steps.entry(*host).or_default().push(step.as_ref().clone());
+            caught_steps.apply_event(event, shape);
+            match &event.body {
+                Body::Step(host, step) => steps.entry(*host).or_default().push(step.as_ref().clone()),
+                Body::Started { host, .. } => starts.push((*host, event.time)),
+                _ => {}
             }
         }
-        course
-            .steps
-            .values_mut()
-            .for_each(|own| own.sort_by_key(|step| step.sent));
-        let mut periods = FaultPeriods::default();
-        for event in events {
-            periods.apply_event(event);
-            course.add(event, &periods);
-        }
-        course.locks = election_locks::find(grants, reigns, shape.is_single());
-        if let Some(servers) = election_locks::lock_servers(plan, grants, reigns) {
-            course.servers = servers;
-        }
-        for reign in reigns.iter().filter(|_| shape.has_leaders()) {
-            let is_own = |(at, why): &&(splitbrain_core::event::Position, ReignEndReason)| {
-                let event = run.events.get(at.index as usize);
-                (*why != ReignEndReason::Died && !shape.follows_writes())
-                    || event.is_some_and(|event| matches!(event.body, Body::Exited { .. }))
-            };
-            // A reign that only writes show lasts until its host has been idle, but ends with the last of them.
-            let until = reign.definitely_led_until().time;
-            let mut writes = course.work.get(&reign.host).into_iter().flatten().copied();
-            let last_write = writes.rfind(|at| shape.follows_writes() && *at <= until);
-            course.reigns.push(Reign {
-                host: reign.host,
-                epoch: reign.claim.epoch,
-                from: reign.first_evidence.time,
-                until: last_write.map_or(until, |at| at.max(reign.first_evidence.time)),
-                gave_up: reign.end.as_ref().filter(is_own).map(|(at, _)| at.time),
-                ended: reign.end.as_ref().map_or(course.end, |(at, _)| at.time),
-            });
-        }
-        if course.is_contradicted {
-            course.reigns = course.reigns.iter().map(|reign| course.by_work(reign)).collect();
-        }
-        course
-    }
-
-    /// Returns `reign` as it ends with the last work before the next election or start of its host.
-    fn by_work(&self, &Reign { host, epoch, from, .. }: &Reign) -> Reign {
-        let elections = self.reigns.iter().map(|reign| (reign.host, reign.from));
-        let beginnings = elections.chain(self.starts.iter().copied());
-        let next = beginnings
-            .filter(|(own, at)| *own == host && *at > from)
-            .map(|(_, at)| at);
-        let next = next.min().unwrap_or(self.end);
-        let mut work = self.work.get(&host).into_iter().flatten().copied();
-        let until = work.rfind(|at| (from..next).contains(at)).unwrap_or(from);
-        let ends = |(effect, _): &(Effect, &Fault)| matches!(effect, Effect::Killed | Effect::Paused);
-        let is_own = until + self.share(50) < next && !self.hits(host, until, until + self.share(50)).iter().any(ends);
-        Reign {
-            host,
-            epoch,
-            from,
-            until,
-            gave_up: is_own.then_some(until),
-            ended: until,
-        }
-    }
-
-    fn add(&mut self, event: &Event, periods: &FaultPeriods) {
-        match &event.body {
-            Body::Observe { .. } => {}
-            Body::Fault(step) | Body::Heal(step) => self.update_fault(step, periods),
-            Body::Worked { host, .. } => self.work.entry(*host).or_default().push(event.time),
-            Body::Started { host, .. } => self.starts.push((*host, event.time)),
-            Body::Effects { runs, .. } => self.rows.extend(runs.iter().cloned()),
-            Body::Wrote(host, write) if write.is_work() => {
-                let times = self.work.entry(*host).or_default();
-                times.insert(times.partition_point(|at| *at <= write.sent), write.sent);
-            }
-            Body::JobFinished { host, key } => self.finish(*host, key, event.time),
-            body => {
-                if let Some((key, host)) = self.shape.started_job(body).zip(body.host()) {
-                    self.jobs.push(Job {
-                        key: key.to_string(),
-                        host,
-                        from: event.time,
-                        finished: None,
-                    });
-                }
-            }
-        }
-    }
-
-    fn update_fault(&mut self, step: &FaultStep, periods: &FaultPeriods) {
-        let Some((from, to)) = periods.of(step.fault).certain() else {
-            return;
-        };
-        let to = to.unwrap_or(self.end);
-        match self.faults.iter_mut().rfind(|fault| fault.id == step.fault) {
-            Some(fault) => fault.to = to,
-            None => self.faults.push(Fault {
-                id: step.fault,
-                requested: periods.of(step.fault).possible().map_or(from, |(at, _)| at),
+        steps.values_mut().for_each(|own| own.sort_by_key(|step| step.sent));
+        let hit = |fault: &'a LoggedFault| {
+            let (from, to) = fault.certain?;
+            let effect = fault.effect();
+            let to = to.min(end);
+            Some(Hit {
+                fault,
+                effect,
                 from,
                 to,
-                action: step.action.clone(),
-                description: step.description.clone(),
-            }),
+            })
+        };
+        let with_role = |role| header.hosts.iter().filter(move |host| host.role == role);
+        let roles = [HostRole::Candidate, HostRole::Member, HostRole::Server];
+        let role = roles.into_iter().find(|role| with_role(*role).next().is_some());
+        let activity = Activity::of(header, events, faults);
+        let impacts = Impacts::new(header, faults, grants);
+        let locks = election_locks::find(grants, reigns, shape.is_single());
+        let mut verdicts = run.verdicts.iter();
+        Course {
+            run,
+            plan: &header.plan,
+            shape,
+            lease: header.failure_timeout(),
+            notice: notice_time(header),
+            end,
+            candidates: role.into_iter().flat_map(with_role).map(|host| host.name).collect(),
+            reigns: if shape.has_leaders() { reigns } else { &[] },
+            doubts_claims: verdicts.any(|verdict| verdict.checker == SIGNALS && verdict.validity == Validity::Unknown),
+            work: work_times(run, &activity),
+            jobs: activity.jobs.map(|jobs| jobs.runs).unwrap_or_default(),
+            faults: faults.faults().iter().filter_map(hit).collect(),
+            grants,
+            holds: locks.into_iter().flat_map(|lock| lock.holds).collect(),
+            steps,
+            caught_steps,
+            servers: impacts.lock_servers(reigns),
+            impacts,
+            starts,
         }
     }
 
-    /// Ends the latest open run of a job in the process of `host`. An earlier one may have failed without a line.
-    fn finish(&mut self, host: Name, key: &str, time: Nanos) {
-        let started = self.start_of(host, time);
-        let mut own = self.jobs.iter_mut().rev().take_while(|job| job.from >= started);
-        if let Some(job) = own.find(|job| job.host == host && job.key == key && job.finished.is_none()) {
-            job.finished = Some(time);
-        }
+    pub fn evidence(&self, anomaly: &Anomaly) -> Vec<&'a Event> {
+        let event = |index: &u64| self.run.events.get(*index as usize);
+        anomaly.evidence.iter().filter_map(event).collect()
     }
 
-    /// Returns the hosts that can lead or work.
-    pub fn candidates(&self) -> impl Iterator<Item = Name> {
-        let hosts = self.run.header.hosts.iter();
-        let mut roles = [HostRole::Candidate, HostRole::Member, HostRole::Server].into_iter();
-        let role = roles.find(|role| hosts.clone().any(|host| host.role == *role));
-        hosts.filter(move |host| Some(host.role) == role).map(|host| host.name)
+    pub fn work_of(&self, host: Name) -> &[Nanos] {
+        self.work.get(&host).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the time and the host of the last work before `time`.
+    pub fn last_work(&self, time: Nanos) -> Option<(Nanos, Name)> {
+        let last = |(host, times): (&Name, &Vec<Nanos>)| Some((*times.iter().rfind(|at| **at < time)?, *host));
+        self.work.iter().filter_map(last).max()
+    }
+
+    pub fn steps_of(&self, host: Name) -> &[StepEvent] {
+        self.steps.get(&host).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the latest reign of `host` that began before `time`.
+    pub fn reign_before(&self, host: Name, time: Nanos) -> Option<&'a ReignInterval> {
+        let mut reigns = self.reigns.iter();
+        reigns.rfind(|reign| reign.host == host && reign.from() < time)
+    }
+
+    /// Returns the time at which the host showed that it no longer leads, or at which its process ended by itself.
+    pub fn step_down(&self, reign: &ReignInterval) -> Option<Nanos> {
+        let (at, reason) = reign.end.as_ref()?;
+        let has_exited = matches!(self.run.events.get(at.index as usize)?.body, Body::Exited { .. });
+        (has_exited || (*reason != ReignEndReason::Died && !self.shape.follows_writes())).then_some(at.time)
+    }
+
+    /// Returns the start of the process that `host` had at `time`.
+    pub fn start_of(&self, host: Name, time: Nanos) -> Nanos {
+        let start = self.starts.iter().rfind(|(own, at)| *own == host && *at <= time);
+        start.map_or(Nanos::ZERO, |(_, at)| *at)
     }
 
     /// Returns `true` if the leader is a program that holds a lock of separate servers, or in a shared folder. The role
     /// of a database, an address, and a role that a command reads from the machine are not such a lock.
     pub fn has_lock(&self) -> bool {
         let deploy = &self.plan.deploy;
-        let hosts = &self.run.header.hosts;
-        let judges_writes = |verdict: &splitbrain_core::Verdict| verdict.checker == Guarantee::DurableWrites.name();
-        let has_servers = hosts.iter().any(|host| host.role == HostRole::Candidate) && !self.servers.is_empty();
-        (has_servers || !deploy.shared.is_empty())
+        let has_candidates = self
+            .run
+            .header
+            .hosts
+            .iter()
+            .any(|host| host.role == HostRole::Candidate);
+        let mut checkers = self.run.verdicts.iter().map(|verdict| &verdict.checker);
+        let signal = deploy.judged_signal();
+        ((has_candidates && !self.servers.is_empty()) || !deploy.shared.is_empty())
             && !deploy.has_clients()
-            && !self.run.verdicts.iter().any(judges_writes)
-            && deploy
-                .judged_signal()
-                .is_none_or(|signal| signal.command.is_none() && signal.address.is_none())
-    }
-
-    /// Returns `false` if only the work shows the leaders, so that an idle replica may hold the lock.
-    pub fn shows_elections(&self) -> bool {
-        let signal = self.plan.deploy.judged_signal();
-        !self.is_contradicted && signal.is_none_or(|signal| signal.elected.is_some() || signal.is_sampled())
-    }
-
-    /// Returns the longest double work that the checkers have proven.
-    pub fn double_work(&self) -> Option<Nanos> {
-        let mut figures = self.run.verdicts.iter().flat_map(|verdict| &verdict.measurements);
-        let longest = figures.find(|figure| figure.name == "longest double work" && figure.value > 0.0)?;
-        Some(Nanos((longest.value * 1e9) as u64))
-    }
-
-    /// Returns how long two reigns overlapped while both hosts ran, as the checkers have stated it. They list only the
-    /// most important overlaps, so the others are measured here.
-    pub fn overlap(&self, a: &Reign, b: &Reign) -> Nanos {
-        let from = a.from.max(b.from);
-        let to = a.until.min(b.until);
-        let is_own = |anomaly: &&Anomaly| {
-            anomaly.hosts.len() == 2
-                && anomaly.hosts.contains(&a.host)
-                && anomaly.hosts.contains(&b.host)
-                && anomaly.from == from
-        };
-        let anomalies = self.run.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
-        let stated = anomalies.filter(is_own).find_map(|anomaly| anomaly.overlap);
-        stated.map_or(to - from, |overlap| overlap.running)
+            && checkers.all(|checker| checker != Guarantee::DurableWrites.name())
+            && signal.is_none_or(|signal| signal.command.is_none() && signal.address.is_none())
     }
 
     /// Returns a share of the lease.
@@ -320,138 +218,179 @@ impl<'a> Course<'a> {
         Nanos(self.lease.0 / 100 * percent)
     }
 
-    /// Returns `true` if two events are too close for a lease to have ended between them.
-    pub fn is_at_once(&self, a: Nanos, b: Nanos) -> bool {
-        a.max(b) - a.min(b) <= self.share(5)
-    }
-
-    /// Returns the time that a running leader may need to notice its loss.
-    pub fn notice(&self) -> Nanos {
-        let promised = self.run.header.guarantee_time_bound(Guarantee::StepDown);
-        (self.lease + Nanos::secs(1)).max(promised.unwrap_or_default())
-    }
-
-    /// Returns the start of the process that `host` had at `time`.
-    pub fn start_of(&self, host: Name, time: Nanos) -> Nanos {
-        let starts = self.starts.iter().filter(|(own, at)| *own == host && *at <= time);
-        starts.map(|(_, at)| *at).max().unwrap_or_default()
-    }
-
-    /// Returns the faults that affected `host` at some time from `from` to `to`.
-    pub fn hits(&self, host: Name, from: Nanos, to: Nanos) -> Vec<(Effect, &Fault)> {
-        let active = self.faults.iter().filter(|fault| fault.from <= to && from <= fault.to);
-        active
-            .filter_map(|fault| Some((self.effect(fault, host)?, fault)))
+    /// Returns the faults that can have changed, from `from` to `to`, whether `host` holds the lock or knows this.
+    pub fn hits(&self, host: Name, from: Nanos, to: Nanos) -> Vec<Hit<'a>> {
+        let felt = |impact: Impact| {
+            let hit = self.faults.iter().find(|hit| hit.fault.id == impact.fault.id)?;
+            let effect = self.effect_on(host, hit, impact.place)?;
+            (hit.from <= to && from <= hit.to).then_some(Hit { effect, ..*hit })
+        };
+        self.impacts
+            .on(&[host], from, to)
+            .into_iter()
+            .filter_map(felt)
             .collect()
     }
 
-    /// Returns `true` if no fault can have acted up to `time`.
-    pub fn is_fault_free_until(&self, time: Nanos) -> bool {
-        self.faults.iter().all(|fault| fault.requested > time)
-    }
-
-    /// Returns `true` if `fault` cuts `host` off from each of the other hosts in `peers`.
-    pub fn cuts_off(fault: &Fault, host: Name, peers: impl Iterator<Item = Name>) -> bool {
-        let Some(links) = fault.action.cut_links() else {
-            return false;
-        };
-        let is_cut = |src, dst| links.contains(&Link { src, dst });
-        let mut peers = peers.filter(|peer| *peer != host).peekable();
-        peers.peek().is_some() && peers.all(|peer| is_cut(host, peer) || is_cut(peer, host))
-    }
-
-    /// Returns `None` if `fault` cannot change whether `host` holds the lock, or whether it knows this.
-    pub fn effect(&self, fault: &Fault, host: Name) -> Option<Effect> {
-        // A leader that waits for another kind of server can miss its renewals.
-        let is_server = |name: Name| self.servers.contains(&name) || self.plan.deploy.server_kind_of(name).is_some();
-        let matters = |name: Name| name == host || is_server(name);
-        let is_small = |skew: &Skew| {
-            let is_jump = skew.rate_ppm == Skew::NORMAL_RATE_PPM && skew.strobe == Nanos::ZERO;
-            is_jump && Nanos(skew.offset.0.unsigned_abs()) <= self.share(50)
-        };
-        match (&fault.action, fault.action.cut_links()) {
-            (action, _) if action.is_revocation() => Some(Effect::LosesLock),
-            (action, _) if action.step_fault().is_some() => {
-                let catch = self.caught_steps.0.get(&fault.id)?;
-                (catch.host() == Some(host) && catch.fault.then.is_none()).then_some(Effect::Other)
-            }
-            (action, Some(_)) if Course::cuts_off(fault, host, self.servers.iter().copied()) => {
-                Some(action.impairment().map_or(Effect::Silence, |_| Effect::Errors))
-            }
-            (Action::Shape { links, .. }, _) | (_, Some(links)) => {
-                let touches = links.to_vec().iter().any(|link| matters(link.src) && matters(link.dst));
-                touches.then_some(Effect::Other)
-            }
-            (Action::Pause { .. }, _) if fault.duration() < self.share(25) => None,
-            (Action::Clock { skew, .. }, _) if is_small(skew) => None,
-            (action, _) if action.hosts().contains(&host) => Some(own_effect(action)),
-            (action, _) if action.hosts().iter().any(|name| matters(*name)) => Some(self.effect_of_servers(fault)),
-            (action, _) => matches!(action.impairment(), Some(Impairment::Command(_))).then_some(Effect::Other),
+    /// Translates a fault elsewhere into what `host` can notice of it: a paused server is as silent as a cut link.
+    fn effect_on(&self, host: Name, hit: &Hit, place: Place) -> Option<Effect> {
+        let Hit { fault, effect, .. } = *hit;
+        let is_on_all = self.servers.iter().all(|server| fault.action.hosts().contains(server));
+        if let Some(catch) = self.caught_steps.0.get(&fault.id?) {
+            return (catch.host() == Some(host) && catch.fault.then.is_none()).then_some(effect);
         }
-    }
-
-    fn effect_of_servers(&self, fault: &Fault) -> Effect {
-        let hit = fault.action.hosts();
-        let is_all = self.servers.iter().all(|server| hit.contains(server));
-        let is_volatile = |name: &String| name.starts_with("redis") || name.starts_with("valkey");
-        let deploy = &self.plan.deploy;
-        let name = |host: &Name| {
-            deploy
-                .server_kind_of(*host)
-                .map(|kind| kind.name)
-                .or(deploy.server_system.clone())
-        };
-        let forgets = self
-            .servers
-            .iter()
-            .all(|server| name(server).as_ref().is_some_and(is_volatile));
-        match &fault.action {
-            Action::Pause { .. } if is_all => Effect::Silence,
-            Action::Kill { .. } if is_all && forgets && fault.duration() < self.lease => Effect::LosesLock,
-            Action::Kill { .. } | Action::Terminate { .. } if is_all => Effect::Errors,
-            Action::Pause { .. } | Action::Kill { .. } if self.is_spare(hit) => Effect::LosesServer,
-            Action::Clock { skew, .. } if is_all && skew.offset.0 > 0 => Effect::LosesLock,
+        Some(match (place, effect) {
+            _ if !fault.is_noticeable(self.run.header) => return None,
+            (_, Effect::Pause) if hit.duration() < self.share(25) => return None,
+            (_, Effect::Clock) if fault.size() <= self.share(50) => return None,
+            (Place::Host, Effect::Errors | Effect::DeadConnections) => effect_on_requests(fault),
+            (Place::Host, _) | (_, Effect::Revocation | Effect::BadLinks) => effect,
+            (Place::Links, _) if fault.separates_from_all(host, &self.servers) => effect,
+            (Place::Servers, Effect::Pause) if is_on_all => Effect::Silence,
+            (Place::Servers, Effect::Clock) if is_on_all && hit.clock_offset() > 0 => Effect::Revocation,
+            (Place::Servers, Effect::Kill) if is_on_all && self.forgets_early(hit) => Effect::Revocation,
+            (Place::Servers, Effect::Kill | Effect::Termination) if is_on_all => Effect::Errors,
             _ => Effect::Other,
-        }
+        })
     }
 
-    /// Returns `true` if `hosts` are a minority, and each has a peer with a similar name. The servers of a compose
-    /// project can be different services, none of which replaces another one.
-    fn is_spare(&self, hosts: &[Name]) -> bool {
-        let stem = |name: &Name| {
-            name.as_str()
-                .chars()
-                .take_while(char::is_ascii_alphabetic)
-                .collect::<String>()
+    /// Returns `true` if the servers keep their locks only in memory, and were back before a lease could end.
+    fn forgets_early(&self, kill: &Hit) -> bool {
+        let deploy = &self.plan.deploy;
+        let is_volatile = |server: &Name| {
+            let kind = deploy.server_kind_of(*server).map(|kind| kind.name);
+            let name = kind.or(deploy.server_system.clone()).unwrap_or_default();
+            name.starts_with("redis") || name.starts_with("valkey")
         };
-        let kind = |name: &Name| (stem(name), self.plan.deploy.server_kind_of(*name));
-        let has_peer = |host: &Name| {
-            self.servers
+        kill.duration() < self.lease && self.servers.iter().all(is_volatile)
+    }
+
+    /// Returns `true` if the servers that `hit` has stopped are a minority, and each has a peer with a similar name.
+    /// The servers of a compose project can be different services, none of which replaces another one.
+    fn is_spare(&self, hit: &Hit) -> bool {
+        let stopped = hit.fault.action.hosts();
+        let stem = |name: &Name| name.as_str().replace(|letter: char| !letter.is_alphabetic(), "");
+        let peers = self.impacts.peers(hit.fault);
+        let is_replaced = |host| {
+            peers
                 .iter()
-                .any(|server| !hosts.contains(server) && kind(server) == kind(host))
+                .any(|peer| !stopped.contains(peer) && stem(peer) == stem(host))
         };
-        hosts.len() * 2 < self.servers.len() && hosts.iter().all(has_peer)
+        matches!(hit.fault.effect(), Effect::Pause | Effect::Kill)
+            && stopped.len() * 2 < peers.len()
+            && stopped.iter().all(is_replaced)
+    }
+
+    /// Returns `true` if no fault can have reached a replica up to `time`.
+    pub fn is_fault_free_until(&self, time: Nanos) -> bool {
+        self.is_calm(Nanos::ZERO, time + SLACK)
+    }
+
+    pub fn is_calm(&self, from: Nanos, to: Nanos) -> bool {
+        self.candidates.iter().all(|host| self.hits(*host, from, to).is_empty())
+    }
+
+    /// Returns `clue` once for each fault that hit its host from `from` to `to`, the latest first. `moment` decides
+    /// the timing.
+    pub fn with_faults(&self, clue: Clue<'a>, (from, to): (Nanos, Nanos), moment: Nanos) -> Vec<Clue<'a>> {
+        let hits = self.hits(clue.host, from, to);
+        let hits_all = |hit: &Hit| {
+            let is_hit = |host: &Name| {
+                self.hits(*host, hit.from, hit.to)
+                    .iter()
+                    .any(|own| own.fault.id == hit.fault.id)
+            };
+            self.candidates.iter().all(is_hit)
+        };
+        let clocks = hits.iter().filter(|hit| hit.effect == Effect::Clock);
+        let offset: i64 = clocks.map(Hit::clock_offset).sum();
+        let clue = self
+            .timed(clue, from, moment)
+            .note(Sign::Disturbed, !hits.is_empty())
+            .note(Sign::SeveralFaults, hits.len() > 1)
+            .note(Sign::Paused, hits.iter().any(|hit| hit.effect == Effect::Pause))
+            .note(Sign::ClockBack, offset < 0)
+            .note(Sign::ClockAhead, offset > 0)
+            .note(Sign::Outage, hits.iter().any(hits_all));
+        if hits.is_empty() {
+            return vec![clue];
+        }
+        let with_hit = |hit| self.with_fault(clue.clone(), hit, moment);
+        hits.into_iter().rev().map(with_hit).collect()
+    }
+
+    /// Adds for how long the host ran and reached the servers before `moment`, after its faults since `from`.
+    fn timed(&self, mut clue: Clue<'a>, from: Nanos, moment: Nanos) -> Clue<'a> {
+        let mut contact = clue.from;
+        let mut retransmission = Nanos::ZERO;
+        for hit in self.hits(clue.host, from, moment) {
+            match hit.effect {
+                Effect::Kill | Effect::Revocation | Effect::Clock => continue,
+                // TCP doubles the time between its retransmissions.
+                Effect::Silence | Effect::DeadConnections => retransmission = retransmission.max(hit.duration()),
+                _ => {}
+            }
+            contact = contact.max(hit.to);
+        }
+        let time = clue.to.min(moment) - contact;
+        clue.timing = Some(match time {
+            _ if time <= self.notice => Timing::Prompt,
+            _ if time <= retransmission => Timing::Retransmission,
+            _ => Timing::Late,
+        });
+        clue.measure(Figure::Contact, time)
+    }
+
+    /// Adds one fault to `clue`.
+    pub fn with_fault(&self, mut clue: Clue<'a>, hit: Hit<'a>, moment: Nanos) -> Clue<'a> {
+        if moment < hit.to && !matches!(hit.effect, Effect::Revocation | Effect::Clock) {
+            clue.timing = Some(Timing::InFault);
+        }
+        clue.hit = Some(hit);
+        let Clue {
+            host, rival, from, to, ..
+        } = clue;
+        let is_cut = |other: Name| hit.fault.action.cut_links().is_some() && separates(&hit.fault.action, host, other);
+        let mut others = self.candidates.iter().copied().filter(|other| *other != host);
+        let is_apart = rival.map_or_else(|| others.all(is_cut), is_cut);
+        let is_rival_in_minority = rival.is_some_and(|rival| self.lacks_majority(&hit, rival));
+        clue.measure(Figure::Outage, hit.duration())
+            .measure(Figure::Delay, from - hit.from)
+            .measure(Figure::Stay, to - hit.from)
+            .note(Sign::SpareServer, self.is_spare(&hit))
+            .note(Sign::Apart, is_apart)
+            .note(Sign::InMinority, self.lacks_majority(&hit, host))
+            .note(Sign::RivalInMinority, is_rival_in_minority)
+    }
+
+    pub fn lacks_majority(&self, hit: &Hit, host: Name) -> bool {
+        let is_reached = |other: &&Name| !separates(&hit.fault.action, host, **other);
+        self.candidates.iter().filter(is_reached).count() * 2 <= self.candidates.len()
     }
 }
 
-fn own_effect(action: &Action) -> Effect {
-    match (action, action.impairment()) {
-        (Action::Kill { .. }, _) => Effect::Killed,
-        (Action::Terminate { .. }, _) => Effect::Terminated,
-        (Action::Pause { .. }, _) => Effect::Paused,
-        (Action::Signal { .. }, _) => Effect::LosesProcess,
-        (Action::Clock { skew, .. }, _) if skew.clocks == SkewedClocks::Realtime && skew.strobe == Nanos::ZERO => {
-            match skew.offset.0.signum() {
-                -1 => Effect::ClockBack,
-                1 => Effect::ClockAhead,
-                _ => Effect::Other,
-            }
-        }
-        (_, Some(Impairment::Connection(fault))) => match fault.failing_requests() {
-            Some(requests) if requests.method.is_none() && requests.path.is_none() => Effect::Errors,
-            None if matches!(fault.mode, ConnectionMode::Blackhole | ConnectionMode::Hold) => Effect::DeadConnections,
-            _ => Effect::Other,
-        },
+/// A host still reaches its servers after a reset, without names, or while only some of its requests fail.
+fn effect_on_requests(fault: &LoggedFault) -> Effect {
+    let Some(Impairment::Connection(connection)) = fault.action.impairment() else {
+        return Effect::Other;
+    };
+    match connection.failing_requests() {
+        Some(requests) if requests.method.is_none() && requests.path.is_none() => Effect::Errors,
+        None if fault.effect() == Effect::DeadConnections => Effect::DeadConnections,
         _ => Effect::Other,
+    }
+}
+
+impl Hit<'_> {
+    pub fn duration(&self) -> Nanos {
+        self.to - self.from
+    }
+
+    /// Returns the nanoseconds by which the fault has set a clock ahead.
+    pub fn clock_offset(&self) -> i64 {
+        match &self.fault.action {
+            Action::Clock { skew, .. } => skew.offset.0,
+            _ => 0,
+        }
     }
 }

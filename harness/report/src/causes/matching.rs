@@ -1,16 +1,15 @@
-//! Matches the clues of all runs with the catalogue.
+//! Matches the clues of a run with the catalogue.
 //!
-//! The causes are tried in the order of the catalogue. A cause takes the clues that it explains, so a later one cannot
-//! use them. A limit gets only the runs in which limits explain all harm.
-//!
-//! A cause needs a run that shows the fact of a rule. A mistake that is shown in this way also gets the runs whose
-//! facts all follow from it. Such a fact then identifies no further cause, so one mistake counts once.
+//! Each incident gets the first cause that one of its clues fits. A cause that follows from another one of the run is
+//! left out, so one mistake counts once. A limit is named only if limits explain all violations.
+use super::Sequence;
 use super::catalogue::{CATALOGUE, Cause, CauseKind, Rule};
-use super::clue::{Clue, Fact, Found};
-use super::{Reading, Sequence};
+use super::clue::{Clue, Figure, Sign};
+use super::terms::Terms;
 use serde::{Deserialize, Serialize};
+use splitbrain_core::Nanos;
 
-/// A cause that the runs have shown.
+/// A cause that a run has shown.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Diagnosis {
@@ -46,96 +45,83 @@ pub struct Explanation {
     pub sequence: Option<Sequence>,
 }
 
-/// Returns the causes of the named runs.
-pub fn diagnose(runs: &[(&str, &Reading)]) -> Vec<Diagnosis> {
-    let of_run = |run: usize| runs[run].1.clues.iter().map(move |clue| (run, clue));
-    let all: Vec<_> = (0..runs.len()).flat_map(of_run).collect();
-    let has = |fact: &Fact| all.iter().any(|(_, clue)| clue.fact == *fact);
-    let is_scenario = |run: usize| !runs[run].0.is_empty() && !runs[run].0.starts_with("steps/");
-    let in_scenario = |fact: &Fact| all.iter().any(|(run, clue)| clue.fact == *fact && is_scenario(*run));
-    let holds = |rule: &&Rule| {
-        rule.needs.iter().all(has) && !rule.unless.iter().any(has) && !rule.only_in_trials.iter().any(in_scenario)
-    };
-    let has_only_limits = |run| of_run(run).all(|(_, clue)| !clue.is_harm || goes_with_limit(clue.fact));
-    let mut free = all.clone();
-    let mut shown = Vec::<(&Cause, Diagnosis)>::new();
-    for cause in &CATALOGUE.causes {
-        let is_decisive = |(run, clue): &Found| {
-            (cause.kind != CauseKind::Limit || has_only_limits(*run))
-                && !shown.iter().any(|(cause, _)| cause.produces(clue))
-        };
-        let proofs: Vec<_> = cause
-            .rules
-            .iter()
-            .filter(holds)
-            .flat_map(|rule| {
-                let own = free.iter().copied().filter(|(_, clue)| clue.fact == rule.shows);
-                own.filter(is_decisive).map(move |found| (rule, found))
+/// A clue, and the rule that it fits.
+pub(super) struct Match<'a> {
+    pub cause: &'static Cause,
+    /// Position among the rules of the cause. The first one has the best evidence.
+    rule: usize,
+    clue: Clue<'a>,
+}
+
+impl Rule {
+    fn fits(&self, clue: &Clue, lease: Nanos) -> bool {
+        let has = |sign: &Sign| clue.signs.contains(sign);
+        let leases = |figure: &Figure| Some(clue.figures.get(figure)?.as_secs_f64() / lease.as_secs_f64());
+        let reaches = |(figure, bound): (&Figure, &f64)| leases(figure).is_some_and(|own| own >= *bound);
+        let is_below = |(figure, bound): (&Figure, &f64)| leases(figure).is_some_and(|own| own < *bound);
+        self.harm.contains(&clue.harm)
+            && (self.effect.is_empty() || clue.hit.is_some_and(|hit| self.effect.contains(&hit.effect)))
+            && (self.disturbance.is_none() || self.disturbance == clue.disturbance)
+            && (self.timing.is_empty() || clue.timing.is_some_and(|timing| self.timing.contains(&timing)))
+            && self.shows.iter().all(has)
+            && !self.unless.iter().any(has)
+            && self.at_least.iter().all(reaches)
+            && self.below.iter().all(is_below)
+    }
+}
+
+/// Returns the first cause that one of `clues` fits, and does not refute.
+pub(super) fn first_match<'a>(clues: &[Clue<'a>], lease: Nanos) -> Option<Match<'a>> {
+    CATALOGUE.causes.iter().find_map(|cause| {
+        let is_refuted = |clue: &Clue| cause.refuted_by.iter().any(|sign| clue.signs.contains(sign));
+        cause.rules.iter().enumerate().find_map(|(position, rule)| {
+            let clue = clues.iter().find(|clue| rule.fits(clue, lease) && !is_refuted(clue))?;
+            Some(Match {
+                cause,
+                rule: position,
+                clue: clue.clone(),
             })
-            .collect();
-        let Some(&(rule, (run, clue))) = proofs.first() else {
-            continue;
-        };
-        let has_proof = |other: &usize| *other != run && proofs.iter().any(|(_, found)| found.0 == *other);
-        let own: Vec<_> = [run].into_iter().chain((0..runs.len()).filter(has_proof)).collect();
-        let mut is_idle = CATALOGUE.idle.causes.contains(&cause.name);
-        for (_, taken) in free.extract_if(.., |(run, clue)| own.contains(run) && cause.covers(clue.fact)) {
-            is_idle &= taken.is_idle;
-        }
-        let remedy = if is_idle { &CATALOGUE.idle.remedy } else { &cause.remedy };
-        let rows: Vec<_> = own.iter().map(|run| runs[*run].0.to_string()).collect();
-        shown.push((cause, cause.describe(rule, remedy, clue, runs[run].1, rows)));
-    }
-    free.retain(|(_, clue)| clue.is_harm);
-    for own in free.chunk_by(|a, b| a.0 == b.0) {
-        let row = runs[own[0].0].0.to_string();
-        let explains = |cause: &Cause| own.iter().all(|(_, clue)| cause.produces(clue));
-        let mistake = shown.iter_mut().find(|(cause, _)| explains(cause));
-        if let Some((_, mistake)) = mistake.filter(|(_, mistake)| !mistake.rows.contains(&row)) {
-            mistake.rows.push(row);
-        }
-    }
-    shown.into_iter().map(|(_, diagnosis)| diagnosis).collect()
+        })
+    })
 }
 
-fn goes_with_limit(fact: Fact) -> bool {
-    CATALOGUE
-        .causes
-        .iter()
-        .any(|cause| cause.kind == CauseKind::Limit && cause.covers(fact))
+/// Returns each cause of `matches` once, in the order of the catalogue.
+pub(super) fn conclude(matches: &[Match], has_unexplained_violation: bool, terms: &Terms) -> Vec<Diagnosis> {
+    let causes = || matches.iter().map(|found| found.cause);
+    let has_more_than_limits = has_unexplained_violation || causes().any(|cause| cause.kind == CauseKind::Mistake);
+    let is_hidden = |cause: &Cause| {
+        (cause.kind == CauseKind::Limit && has_more_than_limits)
+            || causes().any(|other| other.covers.contains(&cause.name))
+    };
+    let shown = CATALOGUE.causes.iter().filter(|cause| !is_hidden(cause));
+    let best = shown.filter_map(|cause| {
+        let own = matches.iter().filter(|found| found.cause.name == cause.name);
+        own.min_by_key(|found| found.rule)
+    });
+    best.map(|found| found.describe(terms)).collect()
 }
 
-impl Cause {
-    fn covers(&self, fact: Fact) -> bool {
-        self.explains.contains(&fact) || self.rules.iter().any(|rule| rule.shows == fact)
-    }
-
-    /// Returns `true` if the cause is a mistake, and can lead to a clue that does not identify it.
-    fn produces(&self, clue: &Clue) -> bool {
-        self.kind == CauseKind::Mistake
-            && self.explains.contains(&clue.fact)
-            && !(self.never_steps_down && clue.has_ended)
-    }
-
-    fn describe(&self, rule: &Rule, remedy: &str, clue: &Clue, reading: &Reading, rows: Vec<String>) -> Diagnosis {
-        let fill = |template: &str| reading.terms.fill(template, Some(clue));
-        let settings = self.settings.iter();
-        let settings = settings.filter(|(library, _)| CATALOGUE.libraries[*library].fits(&reading.terms.stack));
+impl Match<'_> {
+    fn describe(&self, terms: &Terms) -> Diagnosis {
+        let Match { cause, rule, clue } = self;
+        let fill = |template: &str| terms.fill(template, Some(clue));
+        let settings = cause.settings.iter();
+        let settings = settings.filter(|(library, _)| CATALOGUE.libraries[*library].fits(&terms.stack));
         let settings = settings.map(|(library, advice)| format!("{library}: {}", fill(advice)));
-        let write = clue.protocol.and_then(|protocol| self.writes().get(&protocol));
-        let neutral = self.without_lock.as_ref().filter(|_| !reading.has_seen_lock);
-        let title = neutral
-            .and_then(|neutral| neutral.title.as_ref())
-            .unwrap_or(&self.title);
+        let write = clue.protocol.and_then(|protocol| cause.writes().get(&protocol));
+        let variant = cause
+            .variant
+            .as_ref()
+            .filter(|variant| clue.signs.contains(&variant.sign));
+        let title = variant.and_then(|variant| variant.title.as_ref());
         Diagnosis {
-            name: self.name.clone(),
-            kind: self.kind,
-            title: title.clone(),
-            evidence: fill(&rule.evidence),
-            remedy: fill(neutral.map_or(remedy, |neutral| &neutral.remedy)),
+            name: cause.name.clone(),
+            kind: cause.kind,
+            title: title.unwrap_or(&cause.title).clone(),
+            evidence: fill(&cause.rules[*rule].evidence),
+            remedy: fill(variant.map_or(&cause.remedy, |variant| &variant.remedy)),
             settings: settings.chain(write.cloned()).collect(),
-            sequence: reading.sequence.clone().filter(|_| clue.is_harm),
-            rows,
+            ..Diagnosis::default()
         }
     }
 }

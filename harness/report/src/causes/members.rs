@@ -1,139 +1,108 @@
-//! Finds the clues of members that elect among themselves.
-use super::clue::{Clue, Fact};
-use super::course::{Course, Fault, Reign, SLACK};
-use splitbrain_core::failover::{separates, stops};
-use splitbrain_core::{Action, Anomaly, Guarantee, Name, Nanos};
+//! Finds the clues of hosts that hold no lock: members that elect among themselves, primaries and routers.
+use super::clue::{Clue, Figure, Harm, Hit, Incident, Sign};
+use super::course::{Course, SLACK, Times};
+use splitbrain_analysis::timeline::Effect;
+use splitbrain_core::belief::ReignInterval as Reign;
+use splitbrain_core::failover::stops;
+use splitbrain_core::{Anomaly, Epoch, Guarantee, Name, Nanos};
 
-/// Returns `None` if the anomaly shows no fact that is peculiar to members.
-pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    use Guarantee::*;
-    match anomaly.guarantee.family() {
-        Convergence => of_lasting_rivals(course, anomaly),
-        Exclusion | StepDown | ExclusiveWork => of_overlap(course, anomaly),
-        Quorum => of_minority(course, anomaly),
-        Stability => of_disruption(course, anomaly),
-        LeaderPerEpoch | ReignPerEpoch => of_repeated_epoch(course, anomaly),
-        _ => None,
-    }
+/// Returns `true` if the hosts elect among themselves.
+pub(super) fn elect(course: &Course) -> bool {
+    course.run.header.guarantee_time_bound(Guarantee::Convergence).is_some()
 }
 
-fn lacks_majority(course: &Course, fault: &Fault, host: Name) -> bool {
-    let reached = course
-        .candidates()
-        .filter(|other| !separates(&fault.action, host, *other));
-    reached.count() * 2 <= course.candidates().count()
-}
-
-/// Returns the reigns of two hosts of `anomaly` at its start, the older one first.
-fn rivals<'a>(course: &'a Course, anomaly: &Anomaly) -> Option<(&'a Reign, &'a Reign)> {
-    let is_own = |reign: &&Reign| anomaly.hosts.contains(&reign.host) && reign.from <= anomaly.from + SLACK;
-    let mut own = course.reigns.iter().rev().filter(is_own);
-    let new = own.next()?;
-    Some((own.find(|old| old.host != new.host)?, new))
-}
-
-/// Returns the fault that has kept the hosts of two reigns apart when the later one began.
-fn split<'a>(course: &'a Course, old: &Reign, new: &Reign) -> Option<&'a Fault> {
-    course.faults.iter().rfind(|fault| {
-        let is_between = separates(&fault.action, new.host, old.host) && fault.action.killed_hosts().is_empty();
-        is_between && fault.from <= new.from && new.from <= fault.to + course.notice()
-    })
-}
-
-/// Returns `true` if `reign` began directly after a restart of a member that had led until its end.
-fn is_resumed(course: &Course, reign: &Reign) -> bool {
-    let started = course.start_of(reign.host, reign.from);
-    let mut earlier = course
-        .reigns
-        .iter()
-        .filter(|own| own.host == reign.host && own.from < reign.from);
-    // A new epoch shows an election.
-    let has_died =
-        |previous: &Reign| previous.from < started && previous.gave_up.is_none() && previous.epoch == reign.epoch;
-    reign.from - started < course.notice() && earlier.next_back().is_some_and(has_died)
-}
-
-fn of_lasting_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let (old, new) = rivals(course, anomaly)?;
-    let clue = |fact| Clue::new(fact, new.host).beside(old.host, anomaly.to - anomaly.from);
-    let is_restart = |at: &Nanos| *at > old.from;
-    Some(match split(course, old, new) {
-        Some(fault) => clue(Fact::StayedApart)
-            .lasting(anomaly.to - fault.to)
-            .about(&fault.description),
-        None if new.from - old.from <= course.share(50) => clue(Fact::StayedTied).lasting(new.from - old.from),
-        None if is_restart(&course.start_of(new.host, new.from)) => clue(Fact::StartedApart),
-        None => return None,
-    })
-}
-
-fn of_overlap(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let (old, new) = rivals(course, anomaly)?;
-    let clue = |fact, fault: &Fault| {
-        let clue = Clue::new(fact, old.host).beside(new.host, anomaly.to - anomaly.from);
-        clue.lasting(old.until.min(fault.to) - fault.from)
-            .about(&fault.description)
+/// Returns `true` if a leader has stepped down while a cut kept it from the majority, and so from any higher term.
+pub(super) fn checks_quorum(course: &Course) -> bool {
+    let has_checked = |reign: &Reign, cut: &Hit| {
+        let is_in_cut = |at| cut.from + SLACK < at && at < cut.to;
+        let is_deaf = cut.fault.separates_from_all(reign.host, &course.candidates);
+        cut.effect.is_of_network() && is_deaf && course.step_down(reign).is_some_and(is_in_cut)
     };
-    if course.plan.lacks_quorum() {
-        // A pause or a slow link hides a member as a partition does.
-        let hides = |fault: &&Fault| {
-            let is_silence = !matches!(fault.action, Action::Clock { .. }) && fault.action.killed_hosts().is_empty();
-            is_silence && (fault.from..=fault.to + course.notice()).contains(&new.from)
-        };
-        return Some(clue(Fact::LedOnBothSides, course.faults.iter().rfind(hides)?));
-    }
-    let fault = split(course, old, new).filter(|fault| fault.action.cut_links().is_some())?;
-    let is_stale = lacks_majority(course, fault, old.host) && !lacks_majority(course, fault, new.host);
-    let is_late = old.until.min(fault.to) > new.from + SLACK * 2;
-    (course.plan.deploy.quorum == Some(true) && is_stale && is_late).then(|| clue(Fact::LedInMinority, fault))
+    let mut reigns = course.reigns.iter();
+    reigns.any(|reign| course.faults.iter().any(|cut| has_checked(reign, cut)))
 }
 
-fn of_minority(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let mut own = course.reigns.iter().filter(|reign| anomaly.hosts.contains(&reign.host));
-    let reign = own.rfind(|reign| reign.from <= anomaly.from)?;
-    let fact = match () {
-        () if reign.from < anomaly.from => Fact::LedInMinority,
-        () if is_resumed(course, reign) => Fact::ResumedAsMember,
-        () => Fact::ElectedInMinority,
+/// Returns `clue` once for each fault from `from` to `to`. A fault of any member concerns all of them.
+fn with_faults<'a>(course: &Course<'a>, clue: Clue<'a>, from: Nanos, to: Nanos) -> Incident<'a> {
+    let is_active = |hit: &&Hit| hit.from <= to && from <= hit.to && hit.fault.is_noticeable(course.run.header);
+    let hits = course.faults.iter().rev().filter(is_active);
+    hits.map(|hit| course.with_fault(clue.clone(), *hit, clue.to)).collect()
+}
+
+/// Completes the clue of an old leader beside a new one.
+pub(super) fn split<'a>(course: &Course<'a>, clue: Clue<'a>, old: &Reign, new: &Reign) -> Incident<'a> {
+    let has_one_epoch = old.claim.epoch == new.claim.epoch && new.claim.epoch != Epoch::NONE;
+    let clue = clue.note(Sign::SameEpoch, has_one_epoch);
+    let mut clues = with_faults(course, clue, new.from() - course.notice, new.from());
+    let is_of_old = |hit: Hit| hit.effect != Effect::LostProcess || hit.fault.action.hosts().contains(&old.host);
+    clues.retain(|clue| clue.hit.is_some_and(is_of_old));
+    clues
+}
+
+/// Returns the clues of an anomaly of the convergence, of the quorum, of the stability or of the epochs.
+pub(super) fn incident<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Incident<'a>> {
+    let latest = |time: Nanos, except: Option<Name>| {
+        let mut own = course.reigns.iter().filter(|reign| anomaly.hosts.contains(&reign.host));
+        own.rfind(|reign| reign.from() <= time && Some(reign.host) != except)
     };
-    let fault = course.faults.iter().rfind(|fault| fault.from <= anomaly.from)?;
-    let clue = Clue::new(fact, reign.host).about(&fault.description);
-    Some(clue.lasting(anomaly.to - anomaly.from))
-}
-
-/// A cut makes a running member start elections that it cannot win. A restart can do so too.
-fn of_disruption(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let fault = course.faults.iter().rfind(|fault| fault.from <= anomaly.from)?;
-    let leader = course.reigns.iter().rfind(|reign| reign.from <= fault.from)?;
-    let away = course.candidates().find(|host| lacks_majority(course, fault, *host));
-    let is_cut = fault.action.cut_links().is_some() && course.plan.deploy.quorum == Some(true);
-    let clue = |fact| Clue::new(fact, leader.host).about(&fault.description);
-    let is_restarted = |host: Name| host != leader.host && stops(&fault.action, host);
-    match away {
-        _ if course.plan.deploy.quorum == Some(true) && course.candidates().any(is_restarted) => {
-            Some(clue(Fact::DeposedByRestart))
+    let about = |harm, reign: &Reign| {
+        let previous = course.reign_before(reign.host, reign.from());
+        // A new epoch shows an election.
+        let has_died = |old: &Reign| course.step_down(old).is_none() && old.claim.epoch == reign.claim.epoch;
+        let is_resumed = super::overlaps::is_resumed(course, reign) && previous.is_some_and(has_died);
+        Clue::new(harm, reign.host, anomaly.from, anomaly.to).note(Sign::Resumed, is_resumed)
+    };
+    Some(match anomaly.guarantee.family() {
+        Guarantee::Convergence => {
+            let new = latest(anomaly.from + SLACK, None)?;
+            let old = latest(new.from(), Some(new.host))?;
+            let clue = about(Harm::LastingSplit, new).beside(old.host);
+            let clue = clue.measure(Figure::Age, new.from() - old.from());
+            let mut clues = with_faults(course, clue.clone(), new.from() - course.notice, new.from());
+            clues.retain(|clue| {
+                clue.signs.contains(&Sign::Apart) || clue.hit.is_some_and(|hit| hit.effect == Effect::Pause)
+            });
+            if clues.is_empty() { vec![clue] } else { clues }
         }
-        _ if !is_cut || anomaly.from > fault.to + fault.duration() + course.notice() => None,
-        None => Some(clue(Fact::FlappedInCut)),
-        Some(host) if host == leader.host => Some(clue(Fact::DeposedByOldLeader)),
-        Some(host) => Some(clue(Fact::DeposedByReturn).beside(host, Nanos::ZERO)),
-    }
+        Guarantee::Quorum => {
+            let reign = latest(anomaly.from, None)?;
+            let clue = about(Harm::Minority, reign).note(Sign::NewReign, reign.from() == anomaly.from);
+            with_faults(course, clue, anomaly.from - course.notice, anomaly.from)
+        }
+        Guarantee::Stability => vec![disruption(course, anomaly)?],
+        _ => {
+            let second = latest(anomaly.to, None)?;
+            let is_same_epoch = |reign: &&Reign| reign.claim.epoch == second.claim.epoch;
+            let first = course.reigns.iter().find(is_same_epoch)?;
+            let is_beside = |other: &Reign| other.from() < second.from() && second.from() + SLACK < other.until();
+            let clue = about(Harm::RepeatedEpoch, second);
+            let clue = clue.note(Sign::Leads, course.reigns.iter().any(is_beside));
+            // A voter can restart before the first winner has counted its vote.
+            let mut clues = with_faults(course, clue, first.from() - course.notice, second.from());
+            let has_restarted = |hit: Hit| {
+                let is_back = |host: &Name| course.start_of(*host, second.from()) > hit.from;
+                course
+                    .candidates
+                    .iter()
+                    .any(|host| stops(&hit.fault.action, *host) && is_back(host))
+            };
+            clues.retain(|clue| clue.hit.is_some_and(has_restarted));
+            clues
+        }
+    })
 }
 
-/// An epoch returns if a member that knew it has restarted in between.
-fn of_repeated_epoch(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let second = course.reigns.iter().rfind(|reign| reign.from <= anomaly.to)?;
-    let first = course.reigns.iter().rfind(|reign| reign.from <= anomaly.from)?;
-    let is_restart = |fault: &&Fault| {
-        let is_stopped = |host: Name| stops(&fault.action, host) && course.start_of(host, second.from) > fault.from;
-        first.from < fault.from && fault.action.impairment().is_none() && course.candidates().any(is_stopped)
-    };
-    let fault = course.faults.iter().rfind(is_restart)?;
-    let mut others = course.reigns.iter().filter(|other| other.host != second.host);
-    let is_beside = others.any(|other| other.from < second.from && second.from + SLACK < other.until);
-    let fact = match first.host == second.host && is_beside && is_resumed(course, second) {
-        true => Fact::ResumedAsMember,
-        false => Fact::EpochRepeated,
-    };
-    Some(Clue::new(fact, second.host).about(&fault.description))
+/// A cut makes a running member start elections that it cannot win.
+fn disruption<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Clue<'a>> {
+    let hit = course
+        .faults
+        .iter()
+        .rfind(|hit| hit.from <= anomaly.from && hit.fault.is_noticeable(course.run.header))?;
+    let leader = course.reigns.iter().rfind(|reign| reign.from() <= hit.from)?;
+    let mut clue = Clue::new(Harm::Disruption, leader.host, anomaly.from, anomaly.to);
+    let mut others = course.candidates.iter().copied();
+    clue.rival = others.find(|host| *host != leader.host && course.lacks_majority(hit, *host));
+    let has_terms = course.plan.deploy.quorum == Some(true);
+    (has_terms && anomaly.from <= hit.fault.acts_until() + course.notice)
+        .then(|| course.with_fault(clue, *hit, anomaly.to))
 }

@@ -1,42 +1,43 @@
-//! Says why runs have failed, and what to change.
+//! Says why a run has failed, and what to change.
 //!
-//! A [`Reading`] holds the *clues* of one run: facts such as "the leader kept its role for as long as the servers were
-//! silent". [`diagnose`] matches the clues of one run, or of all rows of a scorecard, with the rules of
-//! `catalogue.toml`. Both steps are pure functions of histories and verdicts.
+//! ```text
+//! anomaly -> incidents -> clues -> first rule of the catalogue that one of them fits -> cause
+//! ```
 //!
-//! A wrong cause is worse than none. A clue therefore needs one fault that fits it, and an anomaly that fits no clue
-//! gets no cause. Nor does a clue that fits several causes, unless another run has shown one of them.
+//! A *clue* is about one host and one fault. It has the harm, the effect of the fault, the timing, some figures, and
+//! *signs*: observations such as "it stepped down" or "the lock expired". The code only observes. `catalogue.toml` says
+//! which fields show a mechanism, and which signs refute it.
+//!
+//! The causes of a run follow from its own history and verdicts, so they are the same alone and in a scorecard. A wrong
+//! cause is worse than none. A run without one gets an excerpt of its logs.
 //!
 //! Caveat: a clue shows behaviour, and not code. Mistakes that look the same from outside share a cause. The built-in
 //! protocols in the simulator get none.
 mod catalogue;
-mod caught_writes;
 mod clue;
 mod course;
 mod examples;
+mod excerpt;
 mod formats;
 mod grants;
-mod handovers;
 mod matching;
 mod members;
 mod overlaps;
 mod repetitions;
 mod requests;
 mod sequence;
-mod serial_numbers;
 mod sketch;
-mod steps;
 mod terms;
 #[cfg(test)]
 mod tests;
-mod ticks;
 mod turns;
 mod vacancies;
 mod writes;
 
 pub use catalogue::{CauseKind, library_patterns, names, page, reference};
+pub(crate) use excerpt::Excerpt;
 pub use formats::labelled;
-pub use matching::{Diagnosis, Explanation, diagnose};
+pub use matching::{Diagnosis, Explanation};
 pub use sequence::Sequence;
 pub use sketch::Sketch;
 
@@ -44,22 +45,20 @@ use crate::Run;
 use crate::findings::{NumberedAnomaly, group_anomalies};
 use crate::keys::{history_of_key, key_of};
 use crate::timeline::Timeline;
-use clue::{Clue, Fact};
-use course::Course;
+use clue::{Clue, Incident, Sign};
+use course::{Course, SLACK};
+use matching::{Match, first_match};
+use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
-use splitbrain_core::{Anomaly, Environment, Guarantee, Severity, Validity};
+use splitbrain_core::writes::WriteFault;
+use splitbrain_core::{Anomaly, Environment, Guarantee, Severity};
 use terms::Terms;
-
-/// Name of the checker that tests the patterns of the plan.
-const SIGNALS: &str = "signals";
 
 /// What one run shows about causes.
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
-    clues: Vec<Clue>,
-    terms: Terms,
-    /// Whether a witness has seen any lock, such as that of a job.
-    has_seen_lock: bool,
+    /// The causes of its anomalies, and advice.
+    pub causes: Vec<Diagnosis>,
     /// Drawing of the run. With keys, it shows the key of the first anomaly.
     pub sketch: Option<Sketch>,
     /// The requests before the worst anomaly.
@@ -67,151 +66,208 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// Reads the clues of a run.
+    /// Finds the causes of a run.
     pub fn of(run: &Run) -> Reading {
-        let plan = &run.header.plan;
-        if plan.environment == Environment::Sim {
+        if run.header.plan.environment == Environment::Sim {
             return Reading::default();
         }
         let findings = group_anomalies(&run.header.promises, run.verdicts);
-        let (of_locks, mut others): (Vec<&NumberedAnomaly>, Vec<_>) = findings
+        let mut found: Vec<_> = findings
             .iter()
             .flat_map(|finding| finding.anomalies())
-            .partition(|numbered| {
-                use Guarantee::{BoundedExpiry, LockExpiry, LockOwner};
-                matches!(numbered.guarantee(), LockOwner | LockExpiry | BoundedExpiry)
-            });
-        // A pattern that misses the step-down makes each old leader seem to go on.
-        let doubts_claims = run
-            .verdicts
-            .iter()
-            .any(|verdict| verdict.checker == SIGNALS && verdict.validity == Validity::Unknown);
-        others.retain(|numbered| {
-            !doubts_claims
-                || !matches!(
-                    numbered.anomaly.guarantee.family(),
-                    Guarantee::Exclusion | Guarantee::StepDown
-                )
-        });
-        let of_caught_writes: Vec<_> = others
-            .iter()
-            .filter_map(|numbered| caught_writes::clue(run, numbered))
-            .collect();
-        others.retain(|numbered| caught_writes::clue(run, numbered).is_none());
-        let mut anomalies: Vec<_> = others
-            .into_iter()
-            .map(|numbered: &NumberedAnomaly| numbered.anomaly)
+            .copied()
             .collect();
         // A correct leader overlaps briefly with its successor. This matters only if a write has shown it.
-        let has_writes = anomalies
-            .iter()
-            .any(|anomaly| anomaly.guarantee == Guarantee::OrderedEffects);
-        anomalies
-            .retain(|anomaly| anomaly.severity == Severity::Violation || !anomaly.is_brief_overlap() || has_writes);
-        let key = anomalies.iter().find_map(|anomaly| key_of(run, anomaly));
-        anomalies.retain(|anomaly| key_of(run, anomaly).is_none_or(|own| Some(own) == key));
-        let mut log = GrantLog::default();
-        run.events.iter().for_each(|event| log.apply_event(event));
-        let course = if plan.shape().is_keyed() {
+        let has_writes = found.iter().any(|own| own.guarantee() == Guarantee::OrderedEffects);
+        found.retain(|own| has_writes || !is_brief_hazard(own.anomaly));
+        let key = found.iter().find_map(|own| key_of(run, own.anomaly));
+        found.retain(|own| is_about_lock(own.anomaly) || key_of(run, own.anomaly).is_none_or(|own| Some(own) == key));
+        let faults = FaultLog::from_events(run.events);
+        let mut grants = GrantLog::default();
+        run.events.iter().for_each(|event| grants.apply_event(event));
+        if run.header.plan.shape().is_keyed() {
             let events = history_of_key(run, key);
-            Course::new(run, &log, &events, &Timeline::of(run.header, &events).reigns)
-        } else {
-            Course::new(run, &log, run.events, &run.facts().timeline.reigns)
-        };
+            let reigns = Timeline::of(run.header, &events).reigns;
+            return Reading::of_course(&Course::new(run, &faults, &grants, &events, &reigns), &found);
+        }
+        let reigns = &run.facts().timeline.reigns;
+        Reading::of_course(&Course::new(run, &faults, &grants, run.events, reigns), &found)
+    }
+
+    fn of_course(course: &Course, found: &[NumberedAnomaly]) -> Reading {
+        let anomalies = found.iter().map(|own| own.anomaly);
+        let terms = Terms::of(course);
+        let judge = Judge::new(course, found, &terms);
+        let blamed = anomalies.clone().find_map(|anomaly| {
+            let step = judge.explain(requests::of_trials(course, anomaly), anomaly)?;
+            Some((anomaly, step))
+        });
+        let subject = blamed.as_ref().map(|(anomaly, _)| *anomaly);
+        let mut matches: Vec<_> = blamed.map(|(_, step)| step).into_iter().collect();
+        let mut has_unexplained_violation = false;
         // What follows from a blamed step needs no further cause.
-        let blamed = anomalies
+        for own in found
             .iter()
-            .find_map(|anomaly| Some((*anomaly, steps::clue(&course, anomaly)?)));
-        let sequence = blamed
-            .iter()
-            .map(|(anomaly, _)| anomaly)
-            .chain(&anomalies)
-            .next()
-            .and_then(|anomaly| Sequence::of(&course, anomaly));
-        let is_later = |anomaly: &Anomaly| {
-            blamed
-                .as_ref()
-                .is_some_and(|(first, _)| first.from <= anomaly.to + course::SLACK)
-        };
-        let unblamed = anomalies.iter().filter(|anomaly| !is_later(anomaly));
-        let mut clues: Vec<_> = unblamed.flat_map(|anomaly| clues_of(&course, anomaly)).collect();
-        let of_request = |numbered: &&NumberedAnomaly| {
-            grants::of_request(&course, numbered.guarantee(), numbered.anomaly).or_else(|| unexplained(&course))
-        };
-        clues.extend(
-            of_locks
-                .iter()
-                .filter(|numbered| !is_later(numbered.anomaly))
-                .filter_map(of_request),
-        );
-        clues.extend(blamed.iter().map(|(_, clue)| clue.clone()));
-        clues.extend(of_caught_writes);
-        clues.iter_mut().for_each(|clue| clue.is_harm = true);
-        clues.extend(handovers::clues(&course));
-        anomalies.retain(|anomaly| anomaly.guarantee != Guarantee::OrderedEffects);
-        anomalies.extend(of_locks.iter().map(|numbered| numbered.anomaly));
+            .filter(|own| subject.is_none_or(|step| own.anomaly.to + SLACK < step.from))
+        {
+            for incident in incidents(course, own) {
+                let explanation = judge.explain(incident, own.anomaly);
+                has_unexplained_violation |= explanation.is_none() && needs_own_cause(own.anomaly);
+                matches.extend(explanation);
+            }
+        }
+        matches.extend(first_match(&overlaps::handovers(course), course.lease));
+        let subject = subject.or(anomalies.clone().find(|anomaly| !is_about_lock(anomaly)));
+        let sequence = subject.and_then(|anomaly| Sequence::of(course, anomaly));
+        let mut causes = matching::conclude(&matches, has_unexplained_violation, &terms);
+        for cause in causes.iter_mut().filter(|cause| cause.kind != CauseKind::Advice) {
+            cause.sequence.clone_from(&sequence);
+        }
+        let timed: Vec<_> = anomalies
+            .filter(|anomaly| anomaly.guarantee != Guarantee::OrderedEffects)
+            .collect();
+        let sketch = Some(Sketch::of(course, &timed));
         Reading {
-            clues,
-            has_seen_lock: !log.grants().is_empty(),
-            terms: Terms::of(&course),
-            sketch: Some(Sketch::of(&course, &anomalies)),
+            causes,
+            sketch,
             sequence,
         }
     }
 
     /// Forgets the anomalies, for a run to which they are not charged.
     pub fn without_harm(mut self) -> Reading {
-        self.clues.retain(|clue| !clue.is_harm);
+        self.causes.retain(|cause| cause.kind == CauseKind::Advice);
         self
     }
 }
 
-fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
-    use Guarantee::*;
-    if let Some(clues) = ticks::clues(course, anomaly) {
-        return clues;
-    }
-    let has_members = course.run.header.guarantee_time_bound(Convergence).is_some();
-    let of_members = has_members.then(|| members::clue(course, anomaly)).flatten();
-    let mut clues = match anomaly.guarantee.family() {
-        _ if of_members.is_some() => of_members.into_iter().collect(),
-        ExclusiveWork if course.shape.is_turns() => turns::clue(course, anomaly).into_iter().collect::<Vec<_>>(),
-        ExactlyOnce if course.plan.deploy.period.is_some() && !course.shape.has_jobs() => {
-            turns::of_early_turn(course, anomaly).into_iter().collect::<Vec<_>>()
-        }
-        // A broken invariant has the cause of the overlap that explains it.
-        NoDamage if !course.plan.deploy.invariants.is_empty() => return Vec::new(),
-        Recovery if course.shape.is_once() => Vec::new(),
-        ExclusiveWork if course.shape.has_only_writers() => {
-            requests::of_rivals(course, anomaly).into_iter().collect::<Vec<_>>()
-        }
-        Exclusion | StepDown | ExclusiveWork if course.shape.has_leaders() => overlaps::clues(course, anomaly),
-        ExactlyOnce | ExclusiveWork => repetitions::clues(course, anomaly),
-        Recovery | Progress | Standbys => vacancies::clue(course, anomaly).into_iter().collect::<Vec<_>>(),
-        OrderedEffects => match requests::of_order(course, anomaly) {
-            Some(clue) => vec![clue],
-            None => writes::of_effects(course, anomaly.severity),
-        },
-        DurableWrites => writes::of_loss(course, anomaly).into_iter().collect::<Vec<_>>(),
-        _ => Vec::new(),
-    };
-    for clue in clues.iter_mut().filter(|clue| clue.fact == Fact::KeptWriting) {
-        *clue = grants::beyond_lock(course, clue).unwrap_or(clue.clone());
-    }
-    // The other causes of lasting work speak of a lock.
-    clues.retain(|clue| !has_members || clue.fact != Fact::KeptWriting);
-    if anomaly.severity == Severity::Hazard && anomaly.is_brief_overlap() {
-        clues.retain(|clue| matches!(clue.fact, Fact::BrieflyAfterPause | Fact::BrieflyAfterLostLock));
-    }
-    // Rows have no times. The overlap that has interleaved them is an anomaly of its own.
-    if clues.is_empty() && anomaly.severity == Severity::Violation && anomaly.guarantee.family() != OrderedEffects {
-        clues.extend(unexplained(course));
-    }
-    clues
+fn is_brief_hazard(anomaly: &Anomaly) -> bool {
+    anomaly.severity == Severity::Hazard && anomaly.is_brief_overlap()
 }
 
-fn unexplained(course: &Course) -> Option<Clue> {
-    Some(Clue::new(Fact::Unexplained, course.candidates().next()?))
+fn is_about_lock(anomaly: &Anomaly) -> bool {
+    use Guarantee::{BoundedExpiry, LockExpiry, LockOwner};
+    matches!(anomaly.guarantee, LockOwner | LockExpiry | BoundedExpiry)
+}
+
+/// Rows and invariants have no times. The overlap that has broken them is an anomaly of its own.
+fn needs_own_cause(anomaly: &Anomaly) -> bool {
+    let is_of_data = matches!(
+        anomaly.guarantee.family(),
+        Guarantee::OrderedEffects | Guarantee::NoDamage
+    );
+    anomaly.severity == Severity::Violation && !is_of_data
+}
+
+/// Adds the signs of the whole run to the clues of each incident, and matches them.
+struct Judge<'a> {
+    course: &'a Course<'a>,
+    signs: Vec<Sign>,
+    fails_without_fault: bool,
+}
+
+impl<'a> Judge<'a> {
+    fn new(course: &'a Course, found: &[NumberedAnomaly], terms: &Terms) -> Judge<'a> {
+        use Guarantee::{ExactlyOnce, Exclusion, ExclusiveWork};
+        let signal = course.plan.deploy.judged_signal();
+        let shows_elections = signal.is_none_or(|signal| signal.elected.is_some() || signal.is_sampled());
+        let signs = [
+            (Sign::Claims, shows_elections && !course.doubts_claims),
+            (Sign::NoLockSeen, course.grants.grants().is_empty()),
+            (Sign::LocksExpire, grants::expire(course)),
+            (Sign::Members, members::elect(course)),
+            (Sign::NoQuorum, course.plan.deploy.quorum == Some(false)),
+            (Sign::ChecksQuorum, members::checks_quorum(course)),
+            (Sign::Vrrp, terms.stack.contains("keepalived")),
+            (Sign::WorkAtStart, course.shape.is_once()),
+            (Sign::JobEnds, course.shape.has_job_ends()),
+            (Sign::SerialNumbers, repetitions::first_number(course).is_some()),
+            (Sign::Ticks, repetitions::may_be_ticks(course)),
+            (Sign::MostRepeat, repetitions::repeat_mostly(course)),
+        ];
+        let is_fault_free = |own: &NumberedAnomaly| {
+            matches!(own.guarantee().family(), Exclusion | ExclusiveWork | ExactlyOnce)
+                && is_before_faults(course, own.anomaly)
+        };
+        Judge {
+            course,
+            signs: signs
+                .into_iter()
+                .filter_map(|(sign, holds)| holds.then_some(sign))
+                .collect(),
+            fails_without_fault: found.iter().any(is_fault_free),
+        }
+    }
+
+    fn explain(&self, clues: Incident<'a>, anomaly: &Anomaly) -> Option<Match<'a>> {
+        let has_no_fault = is_before_faults(self.course, anomaly);
+        let complete = |mut clue: Clue<'a>| {
+            clue.signs.extend(&self.signs);
+            let has_rival = clue.rival.is_some_and(|rival| rival != clue.host);
+            clue.note(Sign::Rival, has_rival)
+                .note(Sign::Violation, anomaly.severity == Severity::Violation)
+                .note(Sign::NoFault, has_no_fault)
+                .note(Sign::FailsWithoutFault, self.fails_without_fault && !has_no_fault)
+        };
+        let clues: Vec<_> = clues.into_iter().map(complete).collect();
+        let found = first_match(&clues, self.course.lease)?;
+        (found.cause.kind == CauseKind::Limit || !is_brief_hazard(anomaly)).then_some(found)
+    }
+}
+
+/// A job or a turn does harm with its repetition, and an overlap of leaders from its start.
+fn is_before_faults(course: &Course, anomaly: &Anomaly) -> bool {
+    course.is_fault_free_until(if course.shape.has_leaders() {
+        anomaly.from
+    } else {
+        anomaly.to
+    })
+}
+
+/// An incident without clues stays unexplained.
+fn incidents<'a>(course: &Course<'a>, found: &NumberedAnomaly) -> Vec<Incident<'a>> {
+    use Guarantee::*;
+    let anomaly = found.anomaly;
+    if let Some(clues) = turns::of_calendar(course, anomaly) {
+        return vec![clues];
+    }
+    let clues = match anomaly.guarantee.family() {
+        _ if is_about_lock(anomaly) => grants::of_request(course, anomaly).map(|clue| vec![clue]),
+        _ if found.checker.parse::<WriteFault>().is_ok() => writes::of_order(course, found),
+        ExclusiveWork if course.shape.is_turns() => Some(turns::broken(course, anomaly)),
+        Exclusion | StepDown | ExclusiveWork if course.shape.has_leaders() => {
+            return overlaps::incidents(course, anomaly);
+        }
+        ExactlyOnce | ExclusiveWork => match repetitions::incidents(course, anomaly) {
+            Some(incidents) => return incidents,
+            None => turns::early(course, anomaly).map(|clue| vec![clue]),
+        },
+        Recovery | Progress | Standbys => Some(vacancies::incident(course, anomaly)),
+        Convergence | Quorum | Stability | LeaderPerEpoch | ReignPerEpoch => members::incident(course, anomaly),
+        OrderedEffects => match writes::of_order(course, found) {
+            None => return writes::of_rows(course, anomaly),
+            clues => clues,
+        },
+        DurableWrites => writes::of_loss(course, anomaly),
+        _ => None,
+    };
+    vec![clues.unwrap_or_default()]
+}
+
+/// Returns the causes of the named runs, each with the runs that have shown it. The first of these has the evidence.
+pub fn diagnose(runs: &[(&str, &Reading)]) -> Vec<Diagnosis> {
+    let of_name = |name| {
+        let own = runs.iter().filter_map(|(row, reading)| {
+            let cause = reading.causes.iter().find(|cause| cause.name == name)?;
+            Some((row.to_string(), cause))
+        });
+        let (rows, causes): (Vec<_>, Vec<_>) = own.unzip();
+        causes.first().map(|first| Diagnosis {
+            rows,
+            ..(*first).clone()
+        })
+    };
+    names().filter_map(of_name).collect()
 }
 
 /// Returns the causes of the anomalies of one run.
@@ -219,12 +275,14 @@ pub fn of_run(run: &Run) -> Explanation {
     if run.verdicts.iter().all(|verdict| verdict.anomalies.is_empty()) {
         return Explanation::default();
     }
-    let reading = Reading::of(run);
-    let mut causes = diagnose(&[("", &reading)]);
-    let sequence = reading
-        .sequence
-        .filter(|_| causes.iter().all(|cause| cause.sequence.is_none()));
+    let Reading {
+        mut causes,
+        mut sequence,
+        ..
+    } = Reading::of(run);
     causes.retain(|cause| cause.kind != CauseKind::Advice);
-    causes.iter_mut().for_each(|cause| cause.rows.clear());
+    if !causes.is_empty() {
+        sequence = None;
+    }
     Explanation { causes, sequence }
 }

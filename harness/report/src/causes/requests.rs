@@ -1,143 +1,181 @@
-//! Finds the clues in the writes that the tap has read.
+//! Observes the requests that the tap has read, and those that the trials of steps have disturbed.
 //!
-//! If writes are the only signal, the end of a reign is no step-down, so the clues of [`super::overlaps`] do not apply.
-use super::clue::{Clue, Fact};
-use super::course::{Course, Effect, Fault, Reign, SLACK};
+//! A step is blamed only for harm that begins with the end of its disturbance. Harm during a hold is that of any silent
+//! connection.
+use super::clue::{Clue, Figure, Harm, Incident, Sign};
+use super::course::{Course, SLACK, Times};
 use super::grants;
-use splitbrain_core::writes::{WriteEvent, WriteOutcome};
-use splitbrain_core::{Action, Anomaly, Epoch, Name, Nanos, Severity};
+use splitbrain_analysis::steps::{StepCatch, second_change};
+use splitbrain_core::steps::StepEvent;
+use splitbrain_core::writes::WriteOutcome;
+use splitbrain_core::{Anomaly, FaultKind, Guarantee, Name, Nanos};
 
-/// Returns a clue if `host` has acted shortly after a pause or after the loss of its lock, and then stopped.
-fn brief(course: &Course, host: Name, other: Name, (from, to): (Nanos, Nanos)) -> Option<Clue> {
-    let (fact, since, fault) = match course.hits(host, from - course.notice(), to)[..] {
-        [(Effect::Paused, fault)] if fault.duration() >= course.share(50) => (Fact::WroteAfterPause, fault.to, fault),
-        [(Effect::LosesLock, fault)] => (Fact::WroteAfterLostLock, fault.from, fault),
+/// Returns `true` for an accepted change that is no work, such as the claim, the renewal or the release of a lock.
+pub(super) fn is_claim(step: &StepEvent) -> bool {
+    !step.reads && !step.is_work && step.outcome == WriteOutcome::Ok
+}
+
+/// Returns the request on which `request` rests: the latest read of its object, or else the one directly before it.
+pub(super) fn predecessor<'a>(course: &'a Course, host: Name, request: &StepEvent) -> Option<&'a StepEvent> {
+    let own = course.steps_of(host);
+    let before = own[..own.partition_point(|step| step.sent < request.sent)].iter().rev();
+    let recent = before.take_while(|step| request.sent <= step.sent + course.share(10) && step.step != request.step);
+    let mut recent = recent.filter(|step| !step.is_work);
+    let check = recent
+        .clone()
+        .find(|step| step.reads && step.object() == request.object());
+    check.or_else(|| recent.next())
+}
+
+/// A read of one host, and its next request on the same object.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt<'a> {
+    pub host: Name,
+    pub read: &'a StepEvent,
+    pub change: &'a StepEvent,
+}
+
+/// Returns the latest two attempts before `time` that have read one object before either has changed it.
+pub(super) fn race_before<'a>(course: &'a Course, time: Nanos, for_work: bool) -> Vec<Attempt<'a>> {
+    let mut attempts = Vec::new();
+    for (&host, own) in &course.steps {
+        let position = |time| own.partition_point(|step| step.sent < time);
+        let recent = &own[position(time - course.notice)..position(time)];
+        for (n, read) in recent.iter().enumerate().filter(|(_, step)| step.reads) {
+            let next = recent[n + 1..].iter().find(|step| step.object() == read.object());
+            let is_change = |step: &&StepEvent| !step.reads && step.is_work == for_work;
+            let change = next.filter(|step| is_change(step) && step.sent <= read.sent + course.share(20));
+            attempts.extend(change.map(|change| Attempt { host, read, change }));
+        }
+    }
+    let is_race = |[a, b]: &[Attempt; 2]| {
+        let has_overlap = a.read.sent.max(b.read.sent) < a.change.ended.min(b.change.ended);
+        a.host < b.host && a.change.step == b.change.step && has_overlap
+    };
+    let pairs = attempts.iter().flat_map(|a| attempts.iter().map(|b| [*a, *b]));
+    let last = pairs.filter(is_race).max_by_key(|[a, _]| a.read.sent);
+    last.into_iter().flatten().collect()
+}
+
+/// Adds what the host of each clue has sent to the servers behind its fault, up to `time`. A server that receives the
+/// work proves nothing, because the work can be the claim.
+pub(super) fn observe<'a>(course: &Course, clues: Incident<'a>, time: Nanos) -> Incident<'a> {
+    let complete = |clue: Clue<'a>| {
+        let Some(hit) = clue.hit else { return clue };
+        let targets = hit.fault.action.hosts();
+        let is_on_servers = !targets.is_empty() && !targets.contains(&clue.host);
+        let is_behind = |step: &&StepEvent| !is_on_servers || step.to.is_some_and(|server| targets.contains(&server));
+        let own = course.steps_of(clue.host).iter().filter(is_behind);
+        let receives_work = is_on_servers && own.clone().any(|step| step.is_work);
+        let mut own = own.filter(|step| !step.is_work && step.sent <= time);
+        let asks = |from, to| own.clone().any(|step| (from..to).contains(&step.sent));
+        let clue = clue
+            .note(Sign::Asked, asks(hit.from - course.lease, hit.from))
+            .note(Sign::AskedAgain, asks(hit.to, time));
+        let last = own.rfind(|step| is_claim(step));
+        let is_unconfirmed = !receives_work && last.is_some_and(|step| step.sent <= hit.from);
+        clue.note(Sign::Unconfirmed, is_unconfirmed)
+    };
+    clues.into_iter().map(complete).collect()
+}
+
+/// Returns the clues of the disturbed requests that `anomaly` has followed.
+pub(super) fn of_trials<'a>(course: &Course, anomaly: &Anomaly) -> Incident<'a> {
+    let catches = course.caught_steps.0.values();
+    catches.filter_map(|catch| of_catch(course, catch, anomaly)).collect()
+}
+
+fn of_catch<'a>(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clue<'a>> {
+    use Guarantee::*;
+    let (host, caught, request) = catch.caught.as_ref()?;
+    let released = catch.released?.time;
+    let is_involved = anomaly.hosts.contains(host);
+    let soon = released - SLACK..=released + course.lease;
+    let has_leaders = course.shape.has_leaders();
+    let harm = match anomaly.guarantee.family() {
+        Recovery | Progress if caught.time <= anomaly.to => Harm::VacancyAfterStep,
+        Exclusion | StepDown | ExclusiveWork if has_leaders && soon.contains(&anomaly.from) => Harm::OverlapAfterStep,
+        // The first run of a job can be older than the hold.
+        ExactlyOnce if has_leaders && soon.contains(&anomaly.to) => Harm::OverlapAfterStep,
+        ExclusiveWork | ExactlyOnce if !has_leaders && is_involved && soon.contains(&anomaly.to) => {
+            Harm::OverlapAfterStep
+        }
         _ => return None,
     };
-    let noticed = since + course.notice();
-    let goes_on = course
-        .work
-        .get(&host)?
+    let before = predecessor(course, *host, request);
+    let is_after_other_object = before.is_some_and(|earlier| earlier.object() != request.object());
+    let mut all = course.steps.values().flatten();
+    let is_contested = all.any(|step| step.object() == request.object() && !step.may_change());
+    let reign = course.reign_before(*host, course.end);
+    let is_beside_lock = has_leaders && !request.is_work && is_after_other_object && !is_contested;
+    let leads = !has_leaders || reign.is_some_and(|reign| reign.ended() > released);
+    let is_permanent = course.holds.iter().any(|hold| hold.grant.events[0].1.permanent);
+    let mut clue = Clue::new(harm, *host, caught.time, released)
+        .about(&request.step)
+        .measure(Figure::Overlap, anomaly.to - released)
+        .note(Sign::Involved, is_involved)
+        .note(Sign::Reads, request.reads)
+        .note(Sign::Refused, request.outcome == WriteOutcome::Fail)
+        .note(Sign::AfterRead, before.is_some_and(|earlier| earlier.reads))
+        .note(Sign::AfterChange, before.is_some_and(StepEvent::may_change))
+        .note(Sign::HeldWork, is_involved && catch.is_held_work(course.lease))
+        .note(Sign::BesideLock, is_beside_lock)
+        .note(Sign::Leads, leads)
+        .note(Sign::StoppedInLock, catch.fault.then.is_some())
+        .note(Sign::Permanent, is_permanent)
+        .note(Sign::LockFree, grants::was_free(course, anomaly.to));
+    // The turn of a rival can wait for the rows of the held one.
+    let waiting = anomaly
+        .hosts
         .iter()
-        .any(|at| (noticed..noticed + course.notice()).contains(at));
-    let clue = Clue::new(fact, host).beside(other, to - since).lasting(to - since);
-    (!goes_on).then(|| clue.about(&fault.description))
-}
-
-/// Returns a clue if two hosts have worked at `time`, although a server that they otherwise ask first has accepted no
-/// request of either since its fault. One of them can still have had the lock, unless a whole lease has passed.
-pub(super) fn without_server(course: &Course, hosts: [Name; 2], time: Nanos, is_violation: bool) -> Option<Clue> {
-    let is_lost = |fault: &Fault, host: Name, server: Name| {
-        let own = course.steps.get(&host).into_iter().flatten();
-        let (work, others): (Vec<_>, Vec<_>) = own
-            .filter(|step| step.to == Some(server))
-            .partition(|step| step.is_work);
-        let mut accepted = others
-            .iter()
-            .filter(|step| !step.reads && step.outcome == WriteOutcome::Ok);
-        let last = accepted.rfind(|step| step.sent <= time);
-        work.is_empty() && last.is_some_and(|step| step.sent <= fault.from)
-    };
-    let fault = course.faults.iter().find(|fault| {
-        let is_down = matches!(
-            fault.action,
-            Action::Kill { .. } | Action::Pause { .. } | Action::Terminate { .. }
-        );
-        let since = fault.from + if is_violation { Nanos::ZERO } else { course.lease };
-        let mut servers = fault.action.hosts().iter();
-        is_down
-            && (since..=fault.to + course.notice()).contains(&time)
-            && course.effect(fault, hosts[0]) != Some(Effect::LosesServer)
-            && servers.any(|server| hosts.iter().all(|host| is_lost(fault, *host, *server)))
-    })?;
-    let clue = Clue::new(Fact::WorkedWithoutServer, hosts[0]).beside(hosts[1], Nanos::ZERO);
-    (hosts[0] != hosts[1]).then(|| clue.lasting(time - fault.from).about(&fault.description))
-}
-
-/// Returns the clue of a wrong token or of a late write.
-pub(super) fn of_order(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let write_of = |index: &u64| course.run.events.get(*index as usize)?.write();
-    let mut writes: Vec<(Name, &WriteEvent)> = anomaly.evidence.iter().map(write_of).collect::<Option<_>>()?;
-    writes.sort_by_key(|(_, write)| write.ended);
-    let [(other, before), (host, write), ..] = writes[..] else {
-        return None;
-    };
-    let Some((high, token)) = before.token.zip(write.token) else {
-        return brief(course, host, other, (write.sent, write.ended));
-    };
-    let started = course.start_of(host, write.sent);
-    let mut all = course.run.events.iter().filter_map(|event| event.write());
-    let is_old = all.any(|(own, other)| {
-        (own, other.token, &other.key) == (host, write.token, &write.key)
-            && (started..before.sent).contains(&other.sent)
-    });
-    let is_new = |reign: &Reign| reign.host == host && (before.sent..write.sent + SLACK).contains(&reign.from);
-    let was_elected = course.reigns.iter().any(is_new) && !(is_old && course.shape.follows_writes());
-    let fact = match () {
-        () if host == other || token > high => return None,
-        () if token == high => Fact::TokenRepeated,
-        () if was_elected => Fact::TokenFell,
-        () if is_old && anomaly.severity == Severity::Violation => Fact::StaleTokenAccepted,
-        () => return None,
-    };
-    let clue = Clue::new(fact, host).beside(other, Nanos::ZERO);
-    Some(clue.about(format!("the token {} after the token {}", token.0, high.0)))
-}
-
-/// Returns a clue if `other` began to write during the shutdown of `host`, which nothing else had disturbed.
-fn in_shutdown(course: &Course, host: Name, other: Name, anomaly: &Anomaly) -> Option<Clue> {
-    let [(Effect::Terminated, fault)] = course.hits(host, anomaly.from - course.notice(), anomaly.to)[..] else {
-        return None;
-    };
-    let began = *course
-        .work
-        .get(&other)?
-        .iter()
-        .find(|at| **at + course.notice() > fault.from)?;
-    let is_same_process = course.start_of(host, anomaly.to) < fault.from;
-    let clue = Clue::new(Fact::RivalLateInShutdown, host).beside(other, anomaly.to - began);
-    (is_same_process && fault.from < began && began < anomaly.to).then(|| clue.lasting(began - fault.from))
-}
-
-/// Returns the clue of double work in a run whose only signal is writes.
-pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let [a, b] = anomaly.hosts[..] else { return None };
-    let mut sides = [a, b].map(|host| {
-        let started = course.start_of(host, anomaly.from);
-        let first = course.work.get(&host).into_iter().flatten().find(|at| **at >= started);
-        Reign {
-            host,
-            epoch: Epoch::NONE,
-            from: first.copied().unwrap_or(anomaly.from),
-            until: anomaly.to,
-            gave_up: None,
-            ended: anomaly.to,
-        }
-    });
-    sides.sort_by_key(|side| side.from);
-    let [old, new] = &sides;
-    let pairs = [(old, new), (new, old)];
-    if anomaly.severity == Severity::Hazard {
-        return pairs
-            .iter()
-            .find_map(|(own, other)| brief(course, own.host, other.host, (anomaly.from, anomaly.to)));
+        .find(|other| *other != host && course.shape.is_turns());
+    let passed = catch.passed.map(|(rival, _)| rival).filter(|rival| rival != host);
+    clue.rival = passed.or(waiting.copied());
+    clue.disturbance = Some(catch.fault.disturbance);
+    clue.protocol = Some(request.protocol);
+    clue.earlier = before.map(|earlier| earlier.step.clone()).unwrap_or_default();
+    if catch.fault.stop().is_some_and(|kind| kind != FaultKind::Pause) {
+        clue = after_crash(course, clue, request, anomaly);
     }
-    let fact = match course.is_fault_free_until(anomaly.from) {
-        true => Fact::TwoWithoutFault,
-        false => Fact::KeptWriting,
+    Some(clue)
+}
+
+/// Adds what a host that died at `request` has left behind.
+fn after_crash<'a>(course: &Course, mut clue: Clue<'a>, request: &StepEvent, anomaly: &Anomaly) -> Clue<'a> {
+    let pairs = course.steps.values().flat_map(|own| own.windows(2));
+    let mut like_request = pairs.filter(|pair| pair[0].step == request.step);
+    let second = like_request.find_map(|pair| second_change(pair, course.share(5)));
+    clue.later = second.map(|step| step.step.clone()).unwrap_or_default();
+    let middle = anomaly.from + Nanos((anomaly.to - anomaly.from).0 / 2);
+    let asked: Vec<_> = course
+        .steps
+        .values()
+        .flatten()
+        .filter(|step| step.sent >= middle)
+        .collect();
+    let is_wanted = |change: &&StepEvent| asked.iter().any(|step| step.object() == change.object());
+    let own = course
+        .steps_of(clue.host)
+        .iter()
+        .filter(|step| step.sent <= request.sent);
+    let claim = own.filter(|step| is_claim(step) && !step.is_commit()).rfind(is_wanted);
+    // Replicas that fail at each start refuse what the crash has left, unless they give up after their own claims.
+    let keep_failing = course
+        .candidates
+        .iter()
+        .any(|host| course.start_of(*host, course.end) >= middle);
+    let is_refused = |claim: &StepEvent| {
+        let mut attempts = asked.iter().filter(|step| step.step == claim.step);
+        attempts.any(|step| step.outcome == WriteOutcome::Fail)
     };
-    let of_grants = grants::of_loss(course, old, new).or_else(|| {
-        pairs
-            .iter()
-            .find_map(|(own, other)| grants::without_grant(course, own, other))
-    });
-    let of_shutdown = || {
-        pairs
-            .iter()
-            .find_map(|(own, other)| in_shutdown(course, own.host, other.host, anomaly))
-    };
-    let time = course.double_work().unwrap_or(anomaly.to - anomaly.from);
-    of_grants
-        .or_else(of_shutdown)
-        .or(Some(Clue::new(fact, old.host).beside(new.host, time)))
+    // A request that directly follows the claim may be its second half.
+    let is_in_lock = clue.signs.contains(&Sign::StoppedInLock)
+        || course.shape.is_once()
+        || (clue.signs.contains(&Sign::Permanent) && claim.is_some_and(|claim| claim.step != clue.earlier));
+    let kept = claim.filter(|claim| is_in_lock && (!keep_failing || is_refused(claim)));
+    if let Some(claim) = kept {
+        clue.earlier.clone_from(&claim.step);
+    }
+    clue.note(Sign::BeforeChange, second.is_some() && course.shape.has_leaders())
+        .note(Sign::KeptClaim, kept.is_some())
 }

@@ -1,6 +1,6 @@
 //! A sequence diagram of the few requests that have led to an anomaly, as text and as a picture.
-use super::course::{Course, SLACK};
-use super::steps::predecessor;
+use super::course::{Course, SLACK, Times};
+use super::requests::{predecessor, race_before};
 use crate::text::truncate_text;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ fn request(host: Name, step: &StepEvent) -> Message {
 
 /// Returns the first change among the close requests of `host` before `time`, and the request on which it rests.
 fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
-    let own = course.steps.get(&host).into_iter().flatten().rev();
+    let own = course.steps_of(host).iter().rev();
     let recent = own.skip_while(|step| step.sent > time);
     let mut next = time;
     let close = recent.take_while(|step| {
@@ -74,38 +74,6 @@ fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
     pair.into_iter().flatten().map(|step| request(host, step)).collect()
 }
 
-/// Returns the latest requests before `time` with which two hosts have read one object before either has changed it.
-fn race_before(course: &Course, time: Nanos) -> Vec<Message> {
-    let mut pairs = Vec::new();
-    for (host, own) in &course.steps {
-        let recent: Vec<_> = own
-            .iter()
-            .filter(|step| (time - course.notice()..time).contains(&step.sent))
-            .collect();
-        for (position, read) in recent.iter().enumerate().filter(|(_, step)| step.reads) {
-            let next = recent[position + 1..]
-                .iter()
-                .find(|step| step.object() == read.object());
-            let change = next.filter(|step| !step.reads && !step.is_work && step.sent <= read.sent + course.share(20));
-            pairs.extend(change.map(|change| (*host, *read, *change)));
-        }
-    }
-    let all = pairs.iter().flat_map(|a| pairs.iter().map(move |b| (a, b)));
-    let races =
-        all.filter(|(a, b)| a.0 < b.0 && a.2.step == b.2.step && a.1.sent.max(b.1.sent) < a.2.ended.min(b.2.ended));
-    let last = races
-        .max_by_key(|(a, _)| a.1.sent)
-        .into_iter()
-        .flat_map(|(a, b)| [a, b]);
-    last.flat_map(|(host, read, change)| [request(*host, read), request(*host, change)])
-        .collect()
-}
-
-/// Returns `true` if two hosts have read one object shortly before `time`, and both have then tried to change it.
-pub(super) fn has_race_before(course: &Course, time: Nanos) -> bool {
-    !race_before(course, time).is_empty()
-}
-
 /// Returns the disturbed requests, with their predecessors and their ends.
 fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     let mut messages = Vec::new();
@@ -115,7 +83,7 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
         };
         // A vacancy counts only from the healing of the last fault.
         let is_past =
-            anomaly.guarantee.family() != Guarantee::Recovery && released.time + course.notice() * 2 < anomaly.from;
+            anomaly.guarantee.family() != Guarantee::Recovery && released.time + course.notice * 2 < anomaly.from;
         if anomaly.to < caught.time || is_past {
             continue;
         }
@@ -147,7 +115,7 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
 
 /// Returns the requests of `host` in a period that change something or take a lock. The work has messages of its own.
 fn changes(course: &Course, host: Name, period: RangeInclusive<Nanos>) -> impl Iterator<Item = Message> {
-    let own = course.steps.get(&host).into_iter().flatten();
+    let own = course.steps_of(host).iter();
     let decides = |step: &&StepEvent| step.is_commit() || step.is_lock_call() || !(step.reads || step.is_work);
     let own = own.filter(move |step| period.contains(&step.sent)).filter(decides);
     own.map(move |step| request(host, step))
@@ -157,13 +125,13 @@ fn changes(course: &Course, host: Name, period: RangeInclusive<Nanos>) -> impl I
 /// release of the lock, or its last renewal.
 fn releases(course: &Course, anomaly: &Anomaly, winner: Name, time: Nanos) -> Vec<Message> {
     let accepted = |host: Name| {
-        let own = course.steps.get(&host).into_iter().flatten().rev();
+        let own = course.steps_of(host).iter().rev();
         own.filter(move |step| step.sent <= time && step.outcome == WriteOutcome::Ok && !step.is_work)
     };
     let won = accepted(winner).find(|step| !step.reads && time <= step.sent + course.share(20));
     let last = |host: &Name| {
         let step = accepted(*host).find(|step| !step.reads && Some(step.object()) == won.map(StepEvent::object))?;
-        (time <= step.sent + course.notice()).then(|| request(*host, step))
+        (time <= step.sent + course.notice).then(|| request(*host, step))
     };
     let rivals = anomaly.hosts.iter().filter(|host| **host != winner);
     rivals.filter_map(last).collect()
@@ -205,7 +173,7 @@ fn turns(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
             _ => None,
         });
         // The statement that checks a token precedes the write in its transaction.
-        let own = course.steps.get(&host).into_iter().flatten().rev();
+        let own = course.steps_of(host).iter().rev();
         let earlier = own.skip_while(|step| step.sent > write.sent);
         let transaction = earlier.take_while(|step| step.in_transaction && !step.is_commit());
         let began = begins.chain(transaction.map(|step| step.sent)).min();
@@ -223,7 +191,7 @@ impl Sequence {
             .map(|message| Nanos((message.seconds * 1e9) as u64))
             .min();
         let is_near = |host: Name, time: Nanos| {
-            let since = first.unwrap_or(anomaly.from - course.notice());
+            let since = first.unwrap_or(anomaly.from - course.notice);
             (since..=anomaly.from + SLACK).contains(&time) && (first.is_some() || anomaly.hosts.contains(&host))
         };
         let family = anomaly.guarantee.family();
@@ -231,33 +199,31 @@ impl Sequence {
             messages.extend(turns(course, anomaly));
         }
         let mut wins = Vec::new();
-        for reign in &course.reigns {
-            let is_rival = anomaly.hosts.contains(&reign.host) && reign.from <= anomaly.from + SLACK;
-            if is_near(reign.host, reign.from) || (is_rival && anomaly.from < reign.ended && first.is_none()) {
-                wins.push((reign.host, reign.from, "leads".to_string()));
+        for reign in course.reigns {
+            let is_rival = anomaly.hosts.contains(&reign.host) && reign.from() <= anomaly.from + SLACK;
+            if is_near(reign.host, reign.from()) || (is_rival && anomaly.from < reign.ended() && first.is_none()) {
+                wins.push((reign.host, reign.from(), "leads".to_string()));
             }
-            let end = reign.gave_up.filter(|at| is_near(reign.host, *at));
+            let end = course.step_down(reign).filter(|at| is_near(reign.host, *at));
             messages.extend(end.map(|at| note(at, reign.host, "steps down")));
         }
-        let is_own = |index: &u64| Some(course.run.events.get(*index as usize)?.time);
-        let times: Vec<_> = anomaly.evidence.iter().filter_map(is_own).collect();
-        let jobs = course
-            .jobs
-            .iter()
-            .filter(|_| anomaly.guarantee.family() == Guarantee::ExactlyOnce);
-        let jobs = jobs.filter(|job| times.contains(&job.from));
-        wins.extend(jobs.map(|job| match job.key.as_str() {
-            "" => (job.host, job.from, "takes its turn".into()),
-            key => (job.host, job.from, format!("runs the job {key}")),
-        }));
+        let is_repetition = family == Guarantee::ExactlyOnce;
+        for event in course.evidence(anomaly).into_iter().filter(|_| is_repetition) {
+            let text = course.shape.started_job(&event.body).map(|key| match key {
+                "" => "takes its turn".into(),
+                key => format!("runs the job {key}"),
+            });
+            wins.extend(event.body.host().zip(text).map(|(host, text)| (host, event.time, text)));
+        }
         // A queue can lie between the race and its jobs.
-        let is_fault_free_repetition = first.is_none() && anomaly.guarantee.family() == Guarantee::ExactlyOnce;
-        let race = match is_fault_free_repetition {
-            true => race_before(course, anomaly.from),
+        let race = match is_repetition && first.is_none() {
+            true => race_before(course, anomaly.from, false),
             false => Vec::new(),
         };
         let has_race = !race.is_empty();
-        messages.extend(race);
+        for attempt in race {
+            messages.extend([attempt.read, attempt.change].map(|step| request(attempt.host, step)));
+        }
         for (host, time, text) in wins {
             messages.extend(requests_before(course, host, time).into_iter().filter(|_| !has_race));
             messages.extend(

@@ -1,6 +1,6 @@
 //! A small drawing of a run: who led, who worked, the faults and the anomalies. A scorecard stores one for each row, so
 //! that its page needs no history.
-use super::course::{Course, SLACK};
+use super::course::{Course, SLACK, Times};
 use crate::text::{show_hidden_chars, truncate_text};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ fn merged(spans: impl Iterator<Item = (Nanos, Nanos)>, gap: Nanos) -> Vec<Span> 
 
 /// Returns the time from which `anomaly` is drawn. Double work begins when the old leader has resumed its work.
 fn start(course: &Course, anomaly: &Anomaly) -> Nanos {
-    let resumed = |host: &Name| course.work.get(host)?.iter().copied().find(|at| *at >= anomaly.from);
+    let resumed = |host: &Name| course.work_of(*host).iter().copied().find(|at| *at >= anomaly.from);
     let last = anomaly.hosts.iter().filter_map(resumed).max();
     last.filter(|at| anomaly.guarantee.family() == Guarantee::ExclusiveWork && *at < anomaly.to)
         .unwrap_or(anomaly.from)
@@ -70,15 +70,16 @@ impl Sketch {
         let gap = Nanos(course.end.0 / RESOLUTION).max(SLACK);
         let lane = |host: Name| {
             let reigns = course.reigns.iter().filter(|reign| reign.host == host);
-            let jobs = course.jobs.iter().filter(|job| job.host == host).map(|job| &job.from);
-            let work = course.work.get(&host).into_iter().flatten().chain(jobs);
             Lane {
                 host: host.to_string(),
-                leads: merged(reigns.map(|reign| (reign.from, reign.ended)), Nanos::ZERO),
-                works: merged(work.map(|at| (*at, *at)), gap),
+                leads: merged(
+                    reigns.map(|reign| (reign.from(), reign.ended().min(course.end))),
+                    Nanos::ZERO,
+                ),
+                works: merged(course.work_of(host).iter().map(|at| (*at, *at)), gap),
             }
         };
-        let mut hosts: Vec<_> = course.candidates().collect();
+        let mut hosts = course.candidates.clone();
         if hosts.len() > MAX_LANES {
             hosts.sort_by_key(|host| !course.reigns.iter().any(|reign| reign.host == *host));
         }
@@ -87,7 +88,7 @@ impl Sketch {
             seconds: span(course.end, course.end)[0],
             lanes: hosts.into_iter().take(MAX_LANES).map(lane).collect(),
             faults: faults
-                .map(|fault| (truncate_text(&fault.description, 80), span(fault.from, fault.to)))
+                .map(|hit| (truncate_text(&hit.fault.description, 80), span(hit.from, hit.to)))
                 .collect(),
             anomalies: merged(
                 anomalies.iter().map(|anomaly| (start(course, anomaly), anomaly.to)),

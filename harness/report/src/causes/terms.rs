@@ -1,15 +1,17 @@
 //! Fills the sentences of the catalogue with the figures of a run, and with the names of the user.
-use super::clue::Clue;
+use super::clue::{Clue, Figure};
 use super::course::Course;
 use super::grants;
 use crate::Run;
 use crate::text::truncate_text;
+use serde::Deserialize;
+use serde::de::value::{Error, StrDeserializer};
 use splitbrain_core::Nanos;
 
 /// Maximum number of characters of a pattern, of a fault or of a job in a sentence.
 const MAX_QUOTE: usize = 60;
 
-/// What all runs of a plan share.
+/// What all sentences of a run share.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
     pub lease: Nanos,
@@ -98,12 +100,15 @@ impl Terms {
                 .as_ref()
                 .map_or("it".into(), |line| format!("'{}'", truncate_text(line, MAX_QUOTE))),
             "host" => clue?.host.to_string(),
-            "other" => clue?.other.map_or("another replica".into(), |other| other.to_string()),
-            "time" => seconds(clue?.time),
-            "late" => seconds(clue?.late),
-            "detail" => truncate_text(&clue?.detail, MAX_QUOTE),
+            "rival" => clue?.rival.map_or("another replica".into(), |rival| rival.to_string()),
+            "fault" => truncate_text(&clue?.hit?.fault.description, MAX_QUOTE),
+            "object" => truncate_text(&clue?.object, MAX_QUOTE),
             "earlier" => truncate_text(&clue?.earlier, MAX_QUOTE),
-            _ => return None,
+            "later" => truncate_text(&clue?.later, MAX_QUOTE),
+            _ => {
+                let figure = Figure::deserialize(StrDeserializer::<Error>::new(name)).ok()?;
+                seconds(*clue?.figures.get(&figure)?)
+            }
         })
     }
 }

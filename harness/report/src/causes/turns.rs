@@ -1,82 +1,77 @@
-//! Finds the clues in two turns that overlap, or that are too close together.
-
-use super::clue::{Clue, Fact};
-use super::course::{Course, Effect, Fault};
+//! Finds the clues in turns that overlap or are too close together, and in ticks that were missed or repeated.
+use super::clue::{Clue, Figure, Harm, Incident, Sign};
+use super::course::Course;
+use super::overlaps::both_orders;
 use super::requests;
-use splitbrain_core::{Action, Anomaly, Name, Nanos, Severity};
+use splitbrain_core::calendar::{TickEvent, TickStep, TimeChange};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Name, Nanos};
 
-/// Returns the fault that has held up `host` for most of a lease, during the anomaly or shortly before it.
-fn long_delay<'a>(course: &'a Course, host: Name, anomaly: &Anomaly) -> Option<(Nanos, &'a Fault)> {
-    let hits = course.hits(host, anomaly.from - course.notice(), anomaly.to);
-    hits.into_iter().find_map(|(effect, fault)| {
-        let time = match (effect, course.caught_steps.0.get(&fault.id)) {
-            (_, Some(catch)) => catch.hold().filter(|_| catch.is_held_work(course.lease))?,
-            (Effect::Paused | Effect::Silence | Effect::DeadConnections | Effect::Errors, _) => fault.duration(),
-            _ => return None,
-        };
-        (time >= course.share(60)).then_some((time, fault))
-    })
+pub(super) fn broken<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Incident<'a> {
+    let of_pair = |(host, rival)| {
+        let mut catches = course.caught_steps.0.values();
+        let held = catches.find(|catch| catch.host() == Some(host) && catch.is_held_work(course.lease));
+        let clue = Clue::new(Harm::BrokenTurn, host, anomaly.from, anomaly.to)
+            .beside(rival)
+            .note(Sign::HeldWork, held.is_some())
+            .measure(Figure::Since, held.and_then(|catch| catch.hold()));
+        course.with_faults(clue, (anomaly.from - course.notice, anomaly.to), anomaly.to)
+    };
+    let clues = both_orders(anomaly).into_iter().flat_map(of_pair);
+    requests::observe(course, clues.collect(), anomaly.to)
 }
 
-pub(super) fn of_early_turn(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
+pub(super) fn early<'a>(course: &Course, anomaly: &Anomaly) -> Option<Clue<'a>> {
     let period = course.plan.deploy.period?;
-    if anomaly.severity == Severity::Hazard {
-        let turns = course
-            .jobs
-            .iter()
-            .map(|job| &job.from)
-            .chain(course.work.values().flatten());
-        let before = turns.filter(|at| **at + Nanos(period.0 / 2) < anomaly.from).max()?;
-        let pause = Some(anomaly.from - *before).filter(|gap| *gap * 2 > period * 3)?;
-        return Some(Clue::new(Fact::TurnFollowedLateOne, *anomaly.hosts.first()?).lasting(pause));
-    }
-    let begins_now = |(host, start): &&(Name, Nanos)| {
-        let first = course
-            .steps
-            .get(host)
-            .and_then(|own| own.iter().find(|step| step.sent >= *start));
+    let has_just_started = |host: &&Name| {
+        let started = course.start_of(**host, anomaly.to);
+        let first = course.steps_of(**host).iter().find(|step| step.sent >= started);
         first.is_some_and(|step| (anomaly.from - Nanos(period.0 / 4)..anomaly.to).contains(&step.sent))
     };
-    let (host, _) = course.starts.iter().rfind(begins_now)?;
-    Some(Clue::new(Fact::TurnFollowedStart, *host).lasting(anomaly.to - anomaly.from))
+    let starters = course.candidates.iter().filter(has_just_started);
+    let starter = starters.max_by_key(|host| course.start_of(**host, anomaly.to));
+    let previous = course.last_work(anomaly.from - Nanos(period.0 / 2));
+    let pause = previous.map(|(at, _)| anomaly.from - at);
+    let clue = Clue::new(
+        Harm::EarlyTurn,
+        *starter.or(anomaly.hosts.first())?,
+        anomaly.from,
+        anomaly.to,
+    )
+    .measure(Figure::Since, pause)
+    .note(Sign::Restarted, starter.is_some())
+    .note(Sign::CameLate, pause.is_some_and(|pause| pause * 2 > period * 3));
+    Some(clue)
 }
 
-pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
-    let [a, b] = anomaly.hosts[..] else { return None };
-    let clue = |fact, host, other| Clue::new(fact, host).beside(other, Nanos::ZERO);
-    let time = anomaly.to - anomaly.from;
-    if course.is_fault_free_until(anomaly.to) {
-        let fact = match time < course.share(80) {
-            true => Fact::TurnsOverlappedWithoutFault,
-            false => Fact::TurnLongerThanLease,
-        };
-        return Some(clue(fact, a, b).lasting(time));
+fn tick(event: &Event) -> Option<&TickEvent> {
+    match &event.body {
+        Body::Tick(_, tick) => Some(tick),
+        _ => None,
     }
-    let is_violation = anomaly.severity == Severity::Violation;
-    let unlocked = requests::without_server(course, [a, b], anomaly.to, is_violation);
-    if unlocked.is_some() || is_violation {
-        return unlocked;
+}
+
+/// Returns `None` if the anomaly is not about the calendar.
+pub(super) fn of_calendar<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Incident<'a>> {
+    let evidence = *anomaly.evidence.first()? as usize..=*anomaly.evidence.last()? as usize;
+    let events = course.run.events.get(evidence)?;
+    let first = events.first().filter(|_| course.shape.has_schedule())?;
+    let about = |harm, host| Clue::new(harm, host, first.time, first.time);
+    let host = first.body.reporter()?;
+    if anomaly.guarantee.family() == Guarantee::ExactlyOnce {
+        let is_repeated =
+            |tick: &&TickEvent| tick.change == Some(TimeChange::Back) && tick.step == TickStep::Alternative;
+        let repeated = events.iter().filter_map(tick).find(is_repeated)?;
+        return course
+            .is_fault_free_until(anomaly.to)
+            .then(|| vec![about(Harm::RepeatedTick, host).about(&repeated.tick)]);
+    } else if let (Body::Job { key, .. }, Some(_)) = (&first.body, tick(events.last()?)) {
+        return Some(vec![about(Harm::UnfinishedJob, host).about(key)]);
     }
-    let delayed = [(a, b), (b, a)].into_iter().find_map(|(host, other)| {
-        let (time, fault) = long_delay(course, host, anomaly)?;
-        Some(
-            clue(Fact::TurnOutlivedLock, host, other)
-                .lasting(time)
-                .about(&fault.description),
-        )
-    });
-    let hits = course.hits(a, anomaly.from - course.notice(), anomaly.to);
-    let loss = hits.into_iter().find(|(effect, _)| *effect == Effect::LosesLock);
-    let slows = |fault: &&Fault| {
-        let is_recent = fault.from <= anomaly.to && anomaly.from <= fault.to + course.notice();
-        let delays = matches!(fault.action, Action::Shape { .. } | Action::Pause { .. });
-        is_recent && delays && fault.duration() >= course.share(60)
+    let missed = tick(first)?;
+    let of_host = |host: &Name| {
+        let clue = about(Harm::MissedTick, *host).about(&missed.tick);
+        let clue = clue.note(Sign::TimeSkipped, missed.change == Some(TimeChange::Forward));
+        course.with_faults(clue, (first.time - course.lease, first.time), first.time)
     };
-    let lost = loss.map(|(_, fault)| (Fact::TurnLockLost, fault));
-    let other = lost.or(course
-        .faults
-        .iter()
-        .find(slows)
-        .map(|fault| (Fact::TurnSlowedDown, fault)));
-    delayed.or(other.map(|(fact, fault)| clue(fact, a, b).about(&fault.description)))
+    Some(course.candidates.iter().flat_map(of_host).collect())
 }

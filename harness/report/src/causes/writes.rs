@@ -1,117 +1,131 @@
-//! Finds the clues in the rows of a resource, and in the writes that a database has lost.
-use super::clue::{Clue, Fact};
-use super::course::{Course, Effect, Fault, SLACK};
+//! Finds the clues in writes and rows that are out of order, and in the writes that a database has lost.
+use super::clue::{Clue, Figure, Harm, Incident, Sign};
+use super::course::{Course, SLACK, Times};
+use crate::findings::NumberedAnomaly;
+use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_core::belief::ReignInterval as Reign;
 use splitbrain_core::deploy::WriterRun;
-use splitbrain_core::{Action, Anomaly, Body, Name, Nanos, Severity};
+use splitbrain_core::writes::WriteFault;
+use splitbrain_core::{Action, Anomaly, Body, Event, Name, Token};
+use std::collections::BTreeMap;
 
 /// Turns beyond its reigns that show a writer which goes on. A pause explains one.
 const MANY_TURNS: usize = 5;
 
-/// Returns the clues of an anomaly of the order of the effects.
-pub(super) fn of_effects(course: &Course, severity: Severity) -> Vec<Clue> {
-    let host_of = |rows: &WriterRun| course.candidates().find(|host| host.as_str() == rows.writer);
-    let surplus = |host: Name| {
-        let turns = course.rows.chunk_by(|a, b| a.writer == b.writer);
+/// Adds how the token of a write relates to that of the write before it.
+fn with_tokens(clue: Clue, tokens: Option<(Token, Token)>) -> Clue {
+    let Some((before, own)) = tokens.filter(|(before, own)| own <= before) else {
+        return clue;
+    };
+    clue.about(format!("the token {} after the token {}", own.0, before.0))
+        .note(Sign::SameToken, own == before)
+        .note(Sign::LowerToken, own < before)
+}
+
+/// Returns the clues of an anomaly whose evidence has two writes. The second one did the harm.
+pub(super) fn of_order<'a>(course: &Course<'a>, found: &NumberedAnomaly) -> Option<Incident<'a>> {
+    let fault = found.checker.parse::<WriteFault>().ok();
+    let evidence = course.evidence(found.anomaly).into_iter();
+    let mut writes: Vec<_> = evidence.filter_map(Event::write).collect();
+    if fault.is_none() {
+        writes.sort_by_key(|(_, write)| write.ended);
+    }
+    let [(rival, before), (host, write), ..] = writes[..] else {
+        return None;
+    };
+    let process = course.start_of(host, write.sent)..before.sent;
+    let mut all = course.run.events.iter().filter_map(Event::write);
+    let has_old_token = all.any(|(own, other)| {
+        (own, other.token, &other.key) == (host, write.token, &write.key) && process.contains(&other.sent)
+    });
+    // Where only writes show the reigns, the late write itself begins one.
+    let reign = course.reign_before(host, write.sent + SLACK);
+    let is_new =
+        reign.is_some_and(|reign| reign.from() >= before.sent) && !(has_old_token && course.shape.follows_writes());
+    let mut clue = Clue::new(Harm::LateWrite, host, write.sent, write.ended)
+        .beside(rival)
+        .about(&write.kind)
+        .measure(Figure::Since, found.anomaly.to - found.anomaly.from)
+        .note(Sign::NewReign, is_new && fault.is_none())
+        .note(Sign::Held, fault == Some(WriteFault::Late))
+        .note(Sign::Retry, fault == Some(WriteFault::LostAnswer));
+    clue.protocol = Some(write.protocol);
+    if host != rival && fault != Some(WriteFault::LostAnswer) {
+        clue = with_tokens(clue, before.token.zip(write.token));
+    }
+    Some(course.with_faults(clue, (write.sent - course.notice, write.ended), write.ended))
+}
+
+/// Returns the incidents in the order of the rows. These have no times.
+pub(super) fn of_rows<'a>(course: &Course, anomaly: &Anomaly) -> Vec<Incident<'a>> {
+    let mut rows = Vec::<&WriterRun>::new();
+    for event in course.run.events {
+        if let Body::Effects { runs, .. } = &event.body {
+            rows.extend(runs);
+        }
+    }
+    let host_of = |rows: &WriterRun| {
+        course
+            .candidates
+            .iter()
+            .copied()
+            .find(|host| host.as_str() == rows.writer)
+    };
+    let surplus = |host: &Name| {
+        let turns = rows.chunk_by(|a, b| a.writer == b.writer);
         let turns = turns.filter(|turn| turn[0].writer == host.as_str()).count();
-        turns.saturating_sub(course.reigns.iter().filter(|reign| reign.host == host).count())
+        turns.saturating_sub(course.reigns.iter().filter(|reign| reign.host == *host).count())
     };
-    let has_rivals = course
-        .reigns
-        .windows(2)
-        .any(|pair| pair[0].until > pair[1].from + course.notice());
-    let goes_on = course
-        .reigns
-        .iter()
-        .find(|reign| reign.gave_up.is_some() && surplus(reign.host) >= MANY_TURNS);
-    let goes_on = goes_on.filter(|_| !has_rivals && course.has_lock() && course.work.is_empty());
-    let mut clues: Vec<_> = goes_on
-        .and_then(|reign| {
-            let next = course
-                .reigns
-                .iter()
-                .find(|other| other.host != reign.host && other.from > reign.from)?;
-            let is_in_time = reign.until <= next.from + SLACK;
-            let clue = Clue::new(Fact::WroteAfterStepDown, reign.host).beside(next.host, Nanos::ZERO);
-            is_in_time.then(|| clue.about(surplus(reign.host).to_string()))
-        })
-        .into_iter()
-        .collect();
-    let of_pair = |pair: &[WriterRun]| {
-        let before = pair[0].tokens?.1;
-        let after = pair[1].tokens?.0;
-        let earlier = host_of(&pair[0])?;
-        let host = host_of(&pair[1])?;
-        let fact = match () {
-            () if earlier == host || after > before => return None,
-            () if after == before => Fact::TokenRepeated,
-            () if surplus(host) == 0 => Fact::TokenFell,
-            () if severity == Severity::Violation => Fact::StaleTokenAccepted,
-            () => return None,
-        };
-        let clue = Clue::new(fact, host).beside(earlier, Nanos::ZERO);
-        Some(clue.about(format!("the token {} after the token {}", after.0, before.0)))
+    let surplus: BTreeMap<_, _> = course.candidates.iter().map(|host| (*host, surplus(host))).collect();
+    let about = |host, rival| Clue::new(Harm::LateWrite, host, anomaly.from, anomaly.to).beside(rival);
+    let of_tokens = |pair: &[&WriterRun]| {
+        let (rival, host) = host_of(pair[0])
+            .zip(host_of(pair[1]))
+            .filter(|(rival, host)| rival != host)?;
+        let clue = about(host, rival).note(Sign::NewReign, surplus[&host] == 0);
+        Some(with_tokens(clue, Some((pair[0].tokens?.1, pair[1].tokens?.0))))
     };
-    clues.extend(course.rows.windows(2).filter_map(of_pair));
-    clues
+    let overlaps = |pair: &[Reign]| pair[0].until() > pair[1].from() + course.notice;
+    let are_apart = course.has_lock() && !course.reigns.windows(2).any(overlaps);
+    let of_handover = |pair: &[Reign]| {
+        let (old, new) = (&pair[0], &pair[1]);
+        let turns = *surplus.get(&old.host)?;
+        let is_in_time = course.step_down(old).is_some() && old.until() <= new.from() + SLACK;
+        let clue = about(old.host, new.host).about(turns.to_string());
+        (are_apart && is_in_time && old.host != new.host && turns >= MANY_TURNS)
+            .then(|| clue.note(Sign::Alternating, true))
+    };
+    vec![
+        course.reigns.windows(2).filter_map(of_handover).collect(),
+        rows.windows(2).filter_map(of_tokens).collect(),
+    ]
 }
 
 /// Returns the server that has acknowledged the first lost write.
 fn loser(course: &Course, anomaly: &Anomaly) -> Option<Name> {
-    let first = anomaly
-        .evidence
-        .first()
-        .and_then(|index| course.run.events.get(*index as usize));
-    if let Some(Body::Insert { host, .. }) = first.map(|event| &event.body) {
-        return Some(*host);
+    if let Body::Insert { host, .. } = course.evidence(anomaly).first()?.body {
+        return Some(host);
     }
-    let mut leaders = course
-        .reigns
-        .iter()
-        .filter(|reign| reign.from <= anomaly.from && anomaly.from <= reign.ended);
-    let leader = leaders.next().filter(|_| leaders.next().is_none())?;
-    Some(leader.host).filter(|host| anomaly.hosts.contains(host))
+    let leads = |reign: &&Reign| (reign.from()..=reign.ended()).contains(&anomaly.from);
+    let leaders: Vec<_> = course.reigns.iter().filter(leads).collect();
+    let [leader] = leaders[..] else { return None };
+    anomaly.hosts.contains(&leader.host).then_some(leader.host)
 }
 
-/// Returns the clue of lost writes.
-pub(super) fn of_loss(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
+pub(super) fn of_loss<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Incident<'a>> {
     let host = loser(course, anomaly)?;
-    let from = anomaly.from;
-    let to = anomaly.to;
-    let loses_files = |fault: &Fault| match &fault.action {
+    let Anomaly { from, to, .. } = *anomaly;
+    let loses_files = |fault: &LoggedFault| match &fault.action {
         Action::Kill { unsynced, .. } => !unsynced.survive_kill(),
-        action => {
-            matches!(action, Action::Disk { .. })
-                || action
-                    .impairment()
-                    .is_some_and(|impairment| !impairment.is_of_network())
-        }
+        action => fault.damages_files() || (action.impairment().is_some() && !fault.effect().is_of_network()),
     };
-    if anomaly.hosts.len() < 2 || course.faults.iter().any(loses_files) {
+    if anomaly.hosts.len() < 2 || course.faults.iter().any(|hit| loses_files(hit.fault)) {
         return None;
     }
-    let clue = |fact, fault: &Fault| Clue::new(fact, host).lasting(to - from).about(&fault.description);
-    let is_isolation = |fault: &&Fault| {
-        fault.from + SLACK < to && from < fault.to && Course::cuts_off(fault, host, course.candidates())
-    };
-    let hits = course.hits(host, from, to + SLACK);
-    let isolation = course.faults.iter().find(is_isolation);
-    let own = |wanted| {
-        hits.iter()
-            .find(|(effect, _)| *effect == wanted)
-            .map(|(_, fault)| *fault)
-    };
-    let successor = course
-        .reigns
-        .iter()
-        .find(|reign| reign.host != host && from.max(reign.from) + SLACK < to.min(reign.until));
-    match (successor, isolation.or(own(Effect::LosesProcess))) {
-        (Some(new), Some(fault)) => {
-            Some(clue(Fact::WroteBesideSuccessor, fault).beside(new.host, to - from.max(new.from)))
-        }
-        // A system that promises these writes may lose them in many other ways.
-        (None, _) => isolation
-            .or(own(Effect::Killed).filter(|_| anomaly.severity == Severity::Hazard))
-            .map(|fault| clue(Fact::LostUnreplicated, fault)),
-        _ => None,
-    }
+    let is_successor = |reign: &&Reign| reign.host != host && from.max(reign.from()) + SLACK < to.min(reign.until());
+    let successor = course.reigns.iter().find(is_successor);
+    let overlap = successor.map(|new| to - from.max(new.from()));
+    let mut clue = Clue::new(Harm::LostWrites, host, from, to).measure(Figure::Overlap, overlap);
+    clue.rival = successor.map(|new| new.host);
+    Some(course.with_faults(clue, (from, to + SLACK), to))
 }

@@ -16,7 +16,7 @@ use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
 use splitbrain_elections::{IDLE_CLOCK_JUMPS, STEPS};
-use splitbrain_report::causes::{CauseKind, Reading, diagnose};
+use splitbrain_report::causes::{CauseKind, Reading};
 use splitbrain_search::{Finding, FindingKind, Observation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -91,7 +91,7 @@ impl FinishedRun {
 
     /// Returns the headlines of the causes of the findings.
     pub fn causes(&self) -> Vec<String> {
-        let all = diagnose(&[("", &self.reading)]).into_iter();
+        let all = self.reading.causes.iter();
         all.filter(|cause| cause.kind != CauseKind::Advice)
             .map(|cause| cause.headline())
             .collect()

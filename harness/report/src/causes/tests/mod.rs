@@ -20,6 +20,7 @@ struct Story {
     anomalies: Vec<Anomaly>,
     checker: &'static str,
     versions: Value,
+    doubts_signals: bool,
 }
 
 fn at(seconds: f64) -> Nanos {
@@ -48,6 +49,7 @@ impl Story {
             anomalies: Vec::new(),
             checker: "checker",
             versions: json!({}),
+            doubts_signals: false,
         };
         story.event(30.0, json!("control"), "info", "phase", json!({"phase": "end"}))
     }
@@ -82,14 +84,19 @@ impl Story {
         if action["act"] != "terminate" {
             action.as_object_mut().unwrap().remove("grace");
         }
-        let step = json!({"fault": self.events.len(), "kind": "pause", "what": "x", "targets": [], "action": action});
-        self.event(from, "nemesis".into(), "ok", "fault", step.clone()).event(
-            to,
-            "nemesis".into(),
-            "invoke",
-            "heal",
-            step,
-        )
+        let kind = match action["act"].as_str().unwrap() {
+            "block" => "partition",
+            "impair" => "dns",
+            same => same,
+        };
+        let step = json!({"fault": self.events.len(), "kind": kind, "what": "x", "targets": [], "action": action});
+        let mut story = self;
+        for (time, f) in [(from, "fault"), (to, "heal")] {
+            for kind in ["invoke", "ok"] {
+                story = story.event(time, "nemesis".into(), kind, f, step.clone());
+            }
+        }
+        story
     }
 
     fn job(self, host: &str, time: f64, key: &str) -> Story {
@@ -121,7 +128,11 @@ impl Story {
         }
     }
 
-    fn read(mut self) -> Reading {
+    fn read(self) -> Reading {
+        self.render(Reading::of)
+    }
+
+    fn render<T>(mut self, render: impl FnOnce(&Run) -> T) -> T {
         let plan = format!(
             "system = 'candidate'\nenvironment = 'local'\n[deploy]\nservers = 'redis'
              [deploy.candidate]\ncommand = 'python3 app.py'\n[deploy.candidate.observe]\n{}",
@@ -146,16 +157,21 @@ impl Story {
             serde_json::from_str(&event.to_string()).unwrap()
         };
         let events: Vec<Event> = self.events.into_iter().enumerate().map(event).collect();
+        let mut verdicts = vec![Verdict::new(self.checker, String::new(), self.anomalies)];
+        if self.doubts_signals {
+            verdicts.push(Verdict::new("signals", String::new(), Vec::new()));
+            verdicts[1].validity = splitbrain_core::Validity::Unknown;
+        }
         let run = crate::Run {
             header: &header,
             events: &events,
-            verdicts: &[Verdict::new(self.checker, String::new(), self.anomalies)],
+            verdicts: &verdicts,
             replay_command: "",
             title: "",
             partial_line_bytes: 0,
             facts: &Default::default(),
         };
-        Reading::of(&run)
+        render(&run)
     }
 }
 
@@ -197,36 +213,59 @@ fn a_sketch_shows_servers_that_lead_and_can_lose_its_setup() {
 }
 
 #[test]
-fn a_leader_whose_work_stops_in_time_must_only_step_down() {
-    let isolated = |last_work| {
+fn only_a_leader_whose_work_has_stopped_for_good_must_merely_step_down() {
+    let remedy = |work: &[f64]| {
         let story = story().fault(cut("c1"), 5.0, 13.0).handover(13.2);
-        story.says(last_work, "c1", "worked", json!({"line": "billed"}))
+        let works = |story: Story, time: &f64| story.says(*time, "c1", "worked", json!({"line": "billed"}));
+        causes([work.iter().fold(story, works)]).remove(0).remedy
     };
-    let remedy = |runs: &[f64]| causes(runs.iter().copied().map(isolated)).remove(0).remedy;
     assert!(remedy(&[6.5]).contains("Step down, and log 'lost', at most 1.5 s after"));
-    assert!(remedy(&[6.5, 12.0]).starts_with("Stop the work 'billed' at most 1.5 s after"));
+    for later in [12.0, 20.0] {
+        assert!(remedy(&[6.5, later]).starts_with("Stop the work 'billed' at most 1.5 s after"));
+    }
 }
 
 #[test]
 fn the_catalogue_is_complete() {
-    let clue = Clue::new(Fact::Vacant, "c1".parse().unwrap());
+    let mut clue = Clue::new(clue::Harm::Vacancy, "c1".parse().unwrap(), at(1.0), at(2.0));
+    use clue::Figure::*;
+    for figure in [Outage, Delay, Stay, Contact, Overlap, Age, Since, Lock] {
+        clue = clue.measure(figure, at(1.0));
+    }
     for cause in &CATALOGUE.causes {
-        let neutral = cause.without_lock.iter().map(|neutral| &neutral.remedy);
-        assert!(neutral.clone().all(|remedy| !remedy.contains(" lock")));
-        let general = cause.settings.values().chain([&cause.remedy]).chain(neutral);
+        let variant = cause.variant.iter().map(|variant| &variant.remedy);
+        let general = cause.settings.values().chain([&cause.remedy]).chain(variant);
         let general = general.map(|text| Terms::default().fill(text, None));
-        let evidence = cause
-            .rules
-            .iter()
-            .map(|rule| Terms::default().fill(&rule.evidence, Some(&clue)));
-        for text in general.chain(evidence) {
+        let evidence = cause.rules.iter().map(|rule| rule.evidence.replace("{fault}", ""));
+        for text in general.chain(evidence.map(|text| Terms::default().fill(&text, Some(&clue)))) {
             assert!(!text.contains('{'), "{}: {text}", cause.name);
+        }
+        for rule in &cause.rules {
+            let mut refuting = cause.refuted_by.iter().chain(&rule.unless);
+            assert!(
+                !rule.harm.is_empty() && refuting.all(|sign| !rule.shows.contains(sign)),
+                "{}",
+                cause.name
+            );
+        }
+        for covered in &cause.covers {
+            let other = CATALOGUE.causes.iter().find(|other| other.name == *covered).unwrap();
+            assert!(
+                !other.covers.contains(&cause.name),
+                "{covered} and {} hide each other",
+                cause.name
+            );
         }
         let page = page(&cause.name).unwrap();
         let right = examples::counterparts(&cause.example, &cause.wrong);
         let is_shown = |definition: &&str| page.contains(definition) && cause.wrong.trim() != *definition;
         assert!(!cause.rules.is_empty() && right.iter().all(is_shown), "{}", cause.name);
-        assert_eq!(right.len(), cause.wrong.split("\n\n").count(), "{}", cause.name);
+        assert_eq!(
+            right.len(),
+            cause.wrong.split_terminator("\n\n").count(),
+            "{}",
+            cause.name
+        );
         assert_eq!(names().filter(|name| *name == cause.name).count(), 1);
     }
     assert!(library_patterns().all(|(name, _)| CATALOGUE.libraries[name].fits(&name.to_lowercase())));
@@ -279,24 +318,51 @@ fn a_remedy_has_the_figures_of_the_run_and_the_names_of_the_plan() {
 }
 
 #[test]
-fn rows_that_pass_decide_between_causes() {
-    let silence = |step_down| story().fault(cut("c1"), 5.0, 13.0).handover(step_down);
-    let set_back = || silence(13.2).fault(clock("c1", "-1h"), 5.1, 13.0);
-    assert_eq!(named([set_back()]), "");
-    assert_eq!(named([set_back(), silence(6.5)]), "wall-clock");
-    assert_eq!(by_row([set_back(), silence(13.2)]), "ba: no-deadline");
-    let errors = story().fault(act("kill", "s1"), 5.0, 13.0).leads("c1", 1.0, 5.5);
-    assert_eq!(named([silence(13.2), errors]), "no-timeout");
-    let without_fault = story().handover(30.0);
-    assert_eq!(named([silence(13.2), without_fault]), "");
+fn a_row_has_the_causes_of_its_own_run() {
+    let silence = || story().fault(cut("c1"), 5.0, 13.0).handover(13.2);
     let one_lease = story().leads("c1", 5.0, 30.0).leads("c2", 7.1, 30.0);
+    let one_lease = one_lease.shows(Guarantee::Exclusion, &["c1", "c2"], 7.1, 30.0);
     assert_eq!(
-        named([
-            silence(13.2),
-            one_lease.shows(Guarantee::Exclusion, &["c1", "c2"], 7.1, 30.0)
-        ]),
-        "no-renewal"
+        by_row([silence(), one_lease, silence()]),
+        "b: no-renewal; ac: no-deadline"
     );
+}
+
+#[test]
+fn a_step_down_that_follows_the_clock_and_not_the_network_shows_a_wall_clock() {
+    let set_back = |step_down| {
+        let story = story().fault(cut("c1"), 5.0, 15.0).fault(clock("c1", "-1h"), 5.1, 13.0);
+        named([story.handover(step_down)])
+    };
+    assert_eq!([13.3, 15.2, 9.0].map(set_back), ["wall-clock", "", ""]);
+}
+
+#[test]
+fn a_fault_that_is_too_small_or_elsewhere_changes_no_cause() {
+    let between_replicas = json!({"act": "block", "links": ["c1>c2"]});
+    for fault in [clock("c1", "+20ms"), between_replicas] {
+        let story = story()
+            .fault(fault, 0.5, 20.0)
+            .leads("c1", 5.0, 30.0)
+            .leads("c2", 7.1, 30.0);
+        assert_eq!(
+            named([story.shows(Guarantee::Exclusion, &["c1", "c2"], 7.1, 30.0)]),
+            "no-renewal"
+        );
+    }
+}
+
+#[test]
+fn a_step_down_without_a_majority_refutes_a_missing_quorum_check() {
+    let isolated = |step_down| {
+        let links = ["c1>c2", "c2>c1", "c1>c3", "c3>c1"];
+        let story = story().fault(json!({"act": "block", "links": links}), 5.0, 13.0);
+        let mut story = story.leads("c1", 1.0, step_down).leads("c2", 7.0, 30.0);
+        story.servers = Vec::new();
+        story.role = "member";
+        named([story.shows(Guarantee::Quorum, &["c1"], 5.0, step_down)])
+    };
+    assert_eq!([13.2, 10.0].map(isolated), ["no-quorum-check", ""]);
 }
 
 #[test]
@@ -310,15 +376,14 @@ fn a_reign_that_may_have_had_no_grant_says_nothing_about_its_end() {
 }
 
 #[test]
-fn a_contradicted_step_down_selects_no_cause() {
-    let isolated = || {
+fn a_doubtful_step_down_selects_no_cause() {
+    let isolated = |doubts_signals| {
         let work = |story: Story, time| story.says(f64::from(time), "c1", "worked", json!({"line": ""}));
-        let story = (2..14).fold(story().fault(cut("c1"), 5.0, 12.9).handover(6.5), work);
-        story.shows(Guarantee::ExclusiveWork, &["c1", "c2"], 7.0, 13.0)
+        let mut story = (2..14).fold(story().fault(cut("c1"), 5.0, 12.9).handover(6.5), work);
+        story.doubts_signals = doubts_signals;
+        named([story.shows(Guarantee::ExclusiveWork, &["c1", "c2"], 7.0, 13.0)])
     };
-    assert_eq!(named([isolated()]), "works-after-loss");
-    let contradicted = isolated().says(10.0, "c1", "contradicted", json!({"line": ""}));
-    assert_eq!(named([contradicted]), "no-deadline");
+    assert_eq!([false, true].map(isolated), ["works-after-loss", ""]);
 }
 
 #[test]
@@ -345,24 +410,8 @@ fn a_vacancy_has_a_cause_only_if_the_lock_is_known_to_be_free_or_taken() {
             .fault(fault, 5.0, 20.0)
             .shows(kind, &["c2"], 6.0, 29.0)
     };
-    let crash = |next| {
-        story()
-            .leads("c1", 1.0, 5.0)
-            .fault(act("kill", "c1"), 4.9, 9.0)
-            .leads("c2", next, 30.0)
-    };
-    let outage = || vacant(act("kill", "s1"), Guarantee::Recovery);
-    assert_eq!(named([outage()]), "");
-    assert_eq!(named([outage(), crash(7.0)]), "no-reconnect");
-    assert_eq!(
-        named([vacant(cut("c1"), Guarantee::Progress), crash(5.2)]),
-        "lock-outlives-contact"
-    );
-    // An expiry that grows makes each failover slow.
-    assert_eq!(
-        named([outage(), vacant(cut("c1"), Guarantee::Progress), crash(15.0)]),
-        ""
-    );
+    assert_eq!(named([vacant(act("kill", "s1"), Guarantee::Recovery)]), "");
+    assert_eq!(named([vacant(cut("c1"), Guarantee::Progress)]), "");
     let restarted =
         vacant(act("kill", "c1"), Guarantee::Recovery).says(20.0, "c1", "started", json!({"incarnation": 2}));
     assert_eq!(by_row([restarted]), "");
@@ -376,7 +425,8 @@ fn a_vacancy_has_a_cause_only_if_the_lock_is_known_to_be_free_or_taken() {
         (["s1", "s2", "s3"], "stays-with-failed-server"),
         (["s1", "db", "queue"], ""),
     ] {
-        let mut stalled = vacant(act("pause", "s1"), Guarantee::Progress);
+        let stalled = story().leads("c1", 1.0, 5.1).fault(act("pause", "s1"), 5.0, 20.0);
+        let mut stalled = stalled.shows(Guarantee::Progress, &["c2"], 6.0, 20.0);
         stalled.servers = servers.into();
         assert_eq!(named([stalled]), expected);
     }
@@ -389,14 +439,6 @@ fn a_vacancy_has_a_cause_only_if_the_lock_is_known_to_be_free_or_taken() {
             .shows(Guarantee::Recovery, &["c1"], 4.9, 29.0)]),
         "worker-dies"
     );
-    let deployment = |next| {
-        story()
-            .leads("c1", 1.0, 5.0)
-            .fault(act("terminate", "c1"), 4.9, 9.0)
-            .leads("c2", next, 30.0)
-    };
-    assert_eq!(named([deployment(7.0), crash(7.0)]), "keeps-lock-at-shutdown");
-    assert_eq!(named([deployment(5.3), crash(7.0)]), "");
 }
 
 #[test]
@@ -510,42 +552,31 @@ fn a_sketch_draws_double_work_from_the_return_of_the_old_leader() {
     );
 }
 
-fn harm(fact: Fact) -> Reading {
-    let clue = Clue {
-        is_harm: true,
-        ..Clue::new(fact, "c1".parse().unwrap())
-    };
-    Reading {
-        clues: vec![clue],
-        ..Reading::default()
-    }
-}
-
 #[test]
-fn a_late_answer_is_no_cause_if_the_work_outlasts_each_lost_lock() {
-    let late = harm(Fact::ActedOnLateAnswer);
-    let beyond = harm(Fact::WorkedBeyondLock);
-    let found = diagnose(&[("steps/late", &late), ("leader-is-isolated", &beyond)]);
-    let found: Vec<_> = found.iter().map(|own| (own.name.as_str(), own.rows.len())).collect();
-    assert_eq!(found, [("work-outlasts-lock", 2)]);
-}
-
-#[test]
-fn a_restart_that_deposes_the_leader_needs_another_sign_of_a_missing_pre_vote() {
-    let restart = harm(Fact::DeposedByRestart);
-    let cut = harm(Fact::DeposedByReturn);
-    assert!(diagnose(&[("standby-crashes", &restart)]).is_empty());
-    let found = diagnose(&[("standby-crashes", &restart), ("standby-is-cut-off", &cut)]);
-    assert_eq!((found[0].name.as_str(), found[0].rows.len()), ("no-pre-vote", 2));
-}
-
-#[test]
-fn a_lost_answer_is_no_cause_of_harm_that_a_scenario_shows_too() {
-    let lost = harm(Fact::HarmedByLostAnswer);
-    let idle = harm(Fact::HeldWithoutWork);
-    for (row, cause) in [("steps/late", "assumes-failure"), ("leader-flaps", "worker-dies")] {
-        let found = diagnose(&[("steps/unanswered", &lost), (row, &idle)]);
-        let found: Vec<_> = found.iter().map(|own| (own.name.as_str(), own.rows.len())).collect();
-        assert_eq!(found, [(cause, 2)]);
-    }
+fn a_finding_without_a_cause_gets_the_last_lines_and_the_most_frequent_one() {
+    let (text, page) = story().handover(30.0).render(|run| {
+        let mut logs = crate::Logs::new(run);
+        let mut add = |host: &str, time, text: &str| logs.add(host.parse().unwrap(), "app", at(time), text);
+        for second in 1..7 {
+            add("c1", f64::from(second), &format!("before {second}"));
+        }
+        add("c2", 6.5, "<b>waits</b>");
+        add("c2", 8.0, "once");
+        for second in 9..12 {
+            add("c1", f64::from(second), &format!("attempt {second} failed"));
+        }
+        let excerpt = Excerpt::of(run, &logs).unwrap();
+        (excerpt.to_text(100), excerpt.to_html().into_string())
+    });
+    let expected = "no known cause
+  The last lines before the harm at 7.00 s:
+     4.00 s  c1 app: before 4
+     5.00 s  c1 app: before 5
+     6.00 s  c1 app: before 6
+     6.50 s  c2 app: <b>waits</b>
+  The most frequent line during the harm, 3 times:
+     9.00 s  c1 app: attempt 9 failed
+";
+    assert_eq!(text, expected);
+    assert!(page.contains("&lt;b&gt;waits"), "{page}");
 }

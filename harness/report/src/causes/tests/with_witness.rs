@@ -33,6 +33,13 @@ impl Story {
         times.fold(granted, |story, time| story.lock(time, "renewed", host, Value::Null))
     }
 
+    fn asks(self, host: &str, time: f64) -> Story {
+        let mut step = json!({"step": "SET leader", "protocol": "redis", "to": "s1", "outcome": "fail"});
+        step["sent"] = json!(at(time));
+        step["ended"] = json!(at(time));
+        self.says(time, host, "step", step)
+    }
+
     fn expires(self, host: &str, time: f64) -> Story {
         self.lock(time, "expired", host, Value::Null)
     }
@@ -111,11 +118,11 @@ fn the_grant_of_an_old_leader_tells_why_it_had_a_rival() {
     assert_eq!(named([new(old(1.0).expires("c1", 4.0))]), "");
     let released = old(6.0).lock(6.5, "released", "c1", json!({"sender": "c1"}));
     assert_eq!(named([new(released)]), "early-release");
-    let errors = json!({"act": "terminate", "hosts": ["s1"], "grace": "1s"});
-    assert_eq!(
-        named([new(old(3.5).fault(errors, 3.6, 4.2).expires("c1", 6.5))]),
-        "renewal-ends"
-    );
+    let outage = |requests: &[f64]| {
+        let story = new(old(3.5).fault(act("kill", "s1"), 3.6, 4.2).expires("c1", 6.5));
+        named([requests.iter().fold(story, |story, time| story.asks("c1", *time))])
+    };
+    assert_eq!([&[3.5][..], &[3.5, 8.0]].map(outage), ["renewal-ends", "never-notices"]);
     assert_eq!(
         named([new(old(3.5).fault(cut("c1"), 3.6, 4.2).expires("c1", 6.5))]),
         "never-notices"
@@ -177,17 +184,31 @@ fn work_without_an_election_needs_a_host_that_never_had_the_lock() {
 }
 
 #[test]
-fn a_row_gets_the_cause_of_another_row_only_if_its_facts_follow_from_it() {
-    let foreign = || {
-        let story = story().leads("c1", 1.0, 9.0).holds("c2", 7.0, 7.0);
-        story
-            .lock(8.0, "renewed", "c2", json!({"sender": "c1"}))
-            .breaks(Guarantee::LockOwner, &["c2", "c1"])
+fn an_outage_has_ended_a_campaign_only_if_the_standby_had_asked_until_then() {
+    let outage = || {
+        let story = story()
+            .watched()
+            .leads("c1", 1.0, 6.0)
+            .holds("c1", 1.0, 5.0)
+            .expires("c1", 8.0);
+        let story = story.fault(act("pause", "s1"), 5.0, 12.0);
+        story.shows(Guarantee::Recovery, &["c2"], 12.0, 29.0)
     };
-    let isolated = |step_down| by_row([foreign(), story().fault(cut("c1"), 5.0, 13.0).handover(step_down)]);
-    assert_eq!(isolated(13.2), "a: foreign-renewal; b: no-deadline");
-    assert_eq!(isolated(18.0), "a: foreign-renewal; b: no-timeout");
-    assert_eq!(isolated(30.0), "ab: foreign-renewal");
+    assert_eq!(named([outage()]), "");
+    assert_eq!(named([outage().asks("c2", 4.5)]), "no-reconnect");
+}
+
+#[test]
+fn a_deployment_costs_a_lease_only_if_the_lock_has_expired() {
+    let deployment = |end| {
+        let story = story()
+            .leads("c1", 1.0, 5.0)
+            .holds("c1", 1.0, 4.5)
+            .leads("c2", 7.0, 30.0);
+        let story = story.lock(6.9, end, "c1", Value::Null).holds("c2", 7.0, 8.0);
+        named([story.fault(act("terminate", "c1"), 4.9, 9.0)])
+    };
+    assert_eq!(["expired", "released"].map(deployment), ["keeps-lock-at-shutdown", ""]);
 }
 
 #[test]
@@ -218,10 +239,9 @@ fn a_remedy_fits_the_renewals_of_a_lock_whose_first_grant_is_longer() {
     let story = story()
         .leads("c1", 1.0, 30.0)
         .lock(1.0, "granted", "c1", json!({"ttl": at(10.0)}));
-    assert_eq!(
-        story.lock(2.0, "renewed", "c1", Value::Null).read().terms.lease,
-        at(3.0)
-    );
+    let story = story.lock(2.0, "renewed", "c1", Value::Null);
+    let remedy = causes([story.breaks(Guarantee::LockExpiry, &["c1"])]).remove(0).remedy;
+    assert!(remedy.contains("time to live of 3 s"), "{remedy}");
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn a_rival_that_begins_to_write_in_a_shutdown_shows_an_early_release() {
     let story = |rival_from| {
         let story = Story::new(ONLY_WRITES).fault(act("terminate", "c1"), 5.5, 12.0);
         let story = story.wrote("c1", None, 2..11).wrote("c2", None, rival_from..30);
-        story.shows(Guarantee::ExclusiveWork, &["c1", "c2"], 6.0, 10.0)
+        story.shows(Guarantee::ExclusiveWork, &["c1", "c2"], rival_from.into(), 10.0)
     };
     assert_eq!(named([story(6)]), "early-release");
     assert_eq!(named([story(4)]), "");
