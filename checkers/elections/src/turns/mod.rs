@@ -111,9 +111,9 @@ fn is_disturbed(first: &Turn, next: &Turn, earliness: Nanos, state: &State) -> b
         let breaks_off = from <= fault.to && fault.action.hosts().contains(&first.host);
         fault.size() >= earliness && fault.is_noticeable(&state.header) && (!is_restart || breaks_off)
     };
-    let replicas: Vec<_> = state.observed_hosts().collect();
-    let impacts = state.impacts().on(&replicas, from - period, next.end.latest);
-    impacts.iter().any(explains)
+    // Each replica takes its turns alone, so a link between two of them is on no path.
+    let impacts = |replica| state.impacts().on(&[replica], from - period, next.end.latest);
+    state.observed_hosts().flat_map(impacts).any(|impact| explains(&impact))
 }
 
 fn period(state: &State) -> Verdict {
