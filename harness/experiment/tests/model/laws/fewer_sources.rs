@@ -1,15 +1,19 @@
 //! Without one of its sources, a run never proves anything graver. So a further source never loses a proven harm.
 //!
-//! Tolerance: the result may become unknown, and a brief overlap of reigns is no harm.
+//! Tolerances:
+//!
+//! - The result may become unknown, and a brief overlap of reigns is no harm.
+//! - A claim stands for the work that a run cannot see. If work or effects show that an old leader did nothing, its
+//!   claim stays a finding, but only as a hazard. Without them, the same finding is a violation.
 //!
 //! A history without its signal needs other answers of the observers, so [`super::other_sources`] makes that one.
 use super::Law;
 use super::edit::{self, signal_of};
-use super::judged::Judged;
+use super::judged::{Harm, Judged};
 use super::tally::{Pair, Tally};
 use splitbrain_core::deploy::{Observe, SignalKey};
 use splitbrain_core::witness::Witness;
-use splitbrain_core::{Action, Body, Header, History};
+use splitbrain_core::{Action, Anomaly, Body, Guarantee, Header, History};
 
 /// Returns `None` if the history lacks the source, or if no run could do without it.
 type Removal = fn(&History) -> Option<History>;
@@ -32,9 +36,8 @@ pub fn check(original: &Judged, tally: &mut Tally) {
 
 /// `after` has fewer sources than `before`.
 pub fn compare(change: &str, before: &Judged, after: &Judged, tally: &mut Tally) {
-    let graver = after
-        .gravest()
-        .filter(|gravest| Some(gravest.severity) > before.severity());
+    let is_graver = |new: &&Anomaly| Some(new.severity) > before.severity() && !is_idle_claim(new, before);
+    let graver = after.findings().filter(is_graver).min_by_key(|new| new.rank());
     let difference = graver.map(|new| {
         format!(
             "{:?} becomes a {:?} of {}",
@@ -53,6 +56,16 @@ pub fn compare(change: &str, before: &Judged, after: &Judged, tally: &mut Tally)
         },
         difference,
     );
+}
+
+/// Returns `true` if the run with more sources has the same finding about claims, and has seen no harm in the work.
+fn is_idle_claim(new: &Anomaly, before: &Judged) -> bool {
+    let deploy = &before.history.header.plan.deploy;
+    let is_in_work = |old: &Anomaly| Harm::of(old) == Harm::DoubleWork || old.guarantee == Guarantee::OrderedEffects;
+    matches!(new.guarantee, Guarantee::StepDown | Guarantee::FinalAgreement)
+        && (deploy.has_work() || deploy.effects.is_some())
+        && before.findings().any(|old| old.guarantee == new.guarantee)
+        && !before.findings().any(is_in_work)
 }
 
 /// Returns `None` if no event is of the source.
