@@ -63,6 +63,8 @@ mistakes! {
     WorkNeverStarts ONE ["work-never-starts"],
     /// The first error ends the work for good.
     WorkerDies ALL ["worker-dies", "work-never-starts"],
+    /// After its first error, a replica never asks for a turn again.
+    StopsAsking TURNS ["worker-dies", "never-campaigns-again", "no-reconnect"],
     /// One request finds the lock free, and a second one takes it.
     CheckThenTake LEADERS ["claim-not-atomic"],
     /// A renewal also takes a free lock.
@@ -263,7 +265,7 @@ impl Case {
             ),
             false => {
                 use Mistake::*;
-                let mistake = dice.pick(&[TurnNotLocked, NoExpiry, WorkerDies, LockLeaks]);
+                let mistake = dice.pick(&[TurnNotLocked, NoExpiry, StopsAsking, LockLeaks]);
                 match if dice.one_in(3) { None } else { Some(mistake) } {
                     Some(LockLeaks) => (Shape::Turns, Some(LockLeaks), "no-fault"),
                     mistake => (Shape::Turns, mistake, dice.pick(OF_ALL)),

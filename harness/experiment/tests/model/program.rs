@@ -219,7 +219,7 @@ impl Program {
         if self.is_stopping || (case.is_leaderless() && command == Command::Release) {
             return;
         } else if case.is_leaderless() {
-            if !(case.has(WorkerDies) && self.has_failed) {
+            if !(case.has(StopsAsking) && self.has_failed) {
                 self.worker.on_answer(answer, sent, agenda);
             }
             return;
