@@ -27,7 +27,7 @@ RIGHT: dict[str, set[str]] = {
     "worker-dies": {"worker-dies", "work-never-starts"},
     "campaign-ends": {"no-reconnect", "never-campaigns-again"},
     "scheduler-stops": {"worker-dies", "no-reconnect"},
-    "lock-leaks": {"no-expiry"},
+    "lock-leaks": {"leaked-lock", "no-expiry"},
 }
 
 

@@ -76,7 +76,7 @@ mistakes! {
     /// Each replica locks its own name.
     TurnNotLocked TURNS ["turn-not-locked"],
     /// The first replica does not release the lock of its session after one turn, and can still take it.
-    LockLeaks TURNS [],
+    LockLeaks TURNS ["leaked-lock"],
     ReadsBeforeLock ONCE ["runs-at-each-start"],
 }
 
