@@ -9,9 +9,7 @@
 use crate::returns::Returns;
 use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::writes::WriteEvent;
-use splitbrain_core::{
-    Body, Epoch, Event, Kind, Name, Nanos, Plan, Process, Reign, Role, Status, Token, UnsolicitedEvent,
-};
+use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Plan, Process, Reign, Role, Status, Token};
 use std::collections::BTreeMap;
 
 /// Fewest consecutive writes, and their shortest time, with which a replica replaces another one.
@@ -43,7 +41,11 @@ impl DerivedReigns {
     /// Returns `None` if the observers report all reigns.
     pub fn of(plan: &Plan) -> Option<DerivedReigns> {
         match plan.shape().follows_writes() {
-            true => Some(DerivedReigns::Writers(Writers::new(plan.shape(), plan.write_idle()))),
+            true => Some(DerivedReigns::Writers(Writers {
+                shape: plan.shape(),
+                idle: plan.write_idle(),
+                ..Writers::default()
+            })),
             false => Returns::of(plan).map(DerivedReigns::Returns),
         }
     }
@@ -58,6 +60,7 @@ impl DerivedReigns {
 }
 
 /// The reigns of a run whose only signal is its writes.
+#[derive(Default)]
 pub struct Writers {
     shape: LeaderShape,
     idle: Nanos,
@@ -65,6 +68,8 @@ pub struct Writers {
     keys: BTreeMap<String, Vec<Writer>>,
     hosts: BTreeMap<Name, Replica>,
     next_sweep: Nanos,
+    /// The elections and the ends of reigns that precede the next event.
+    changes: Vec<Body>,
 }
 
 struct Writer {
@@ -90,16 +95,6 @@ struct Replica {
 }
 
 impl Writers {
-    fn new(shape: LeaderShape, idle: Nanos) -> Writers {
-        Writers {
-            shape,
-            idle,
-            keys: BTreeMap::new(),
-            hosts: BTreeMap::new(),
-            next_sweep: Nanos::ZERO,
-        }
-    }
-
     fn read(&mut self, event: &Event, visit: &mut dyn FnMut(&Event)) {
         if matches!(
             event.body,
@@ -107,40 +102,37 @@ impl Writers {
         ) {
             return;
         }
-        let mut changes = self.expire(event.time);
+        self.expire(event.time);
         if let Some((host, write)) = event.write() {
-            changes.extend(self.note_write(host, write, event.time));
+            self.note_write(host, write, event.time);
         }
-        let mut tell = |process, kind, body| {
+        for body in self.changes.drain(..) {
+            let process = body.host().map_or(Process::Control, Process::Host);
             visit(&Event {
-                index: event.index,
-                time: event.time,
                 process,
-                kind,
+                kind: Kind::Info,
                 body,
                 error: None,
-            })
-        };
-        for (host, body) in changes {
-            tell(Process::Host(host), Kind::Info, body);
+                ..*event
+            });
         }
         self.follow_processes(event);
-        match event.body {
-            Body::Observe {
-                host,
-                answer: Some(status),
-            } => {
-                let reign = self
-                    .hosts
-                    .get(&host)
-                    .filter(|replica| replica.keys > 0)
-                    .map(|replica| replica.reign);
-                let role = reign.map_or(Role::Follower, |_| Role::Leader);
-                let answer = Some(Status { role, reign, ..status });
-                tell(event.process, event.kind, Body::Observe { host, answer })
-            }
-            _ => visit(event),
-        }
+        let Body::Observe {
+            host,
+            answer: Some(status),
+        } = event.body
+        else {
+            return visit(event);
+        };
+        let leader = self.hosts.get(&host).filter(|replica| replica.keys > 0);
+        let role = leader.map_or(Role::Follower, |_| Role::Leader);
+        let reign = leader.map(|leader| leader.reign);
+        let answer = Some(Status { role, reign, ..status });
+        visit(&Event {
+            body: Body::Observe { host, answer },
+            error: None,
+            ..*event
+        });
     }
 
     /// Follows the starts and the ends of the processes. Both end a reign without an event.
@@ -160,27 +152,24 @@ impl Writers {
         }
     }
 
-    /// Returns the ends of the reigns that have been idle for too long.
-    fn expire(&mut self, now: Nanos) -> Vec<(Name, Body)> {
-        let mut events = Vec::new();
-        let mut ended = Vec::new();
-        if now >= self.next_sweep {
-            self.next_sweep = now + SWEEP;
-            self.keys.retain(|key, writers| {
-                let idle = writers.extract_if(.., |writer| now > writer.last + self.idle);
-                ended.extend(idle.map(|writer| (key.clone(), writer)));
-                !writers.is_empty()
-            });
+    /// Ends the reigns that have been idle for too long.
+    fn expire(&mut self, now: Nanos) {
+        if now < self.next_sweep {
+            return;
         }
-        for (key, writer) in ended {
-            self.end(&key, &writer, "its writes have stopped", &mut events);
-        }
-        events
+        self.next_sweep = now + SWEEP;
+        let mut keys = std::mem::take(&mut self.keys);
+        keys.retain(|key, writers| {
+            let idle = self.idle;
+            for writer in writers.extract_if(.., |writer| now > writer.last + idle) {
+                self.end(key, &writer, "its writes have stopped");
+            }
+            !writers.is_empty()
+        });
+        self.keys = keys;
     }
 
-    /// Returns the events that must precede that of `write`.
-    fn note_write(&mut self, host: Name, write: &WriteEvent, now: Nanos) -> Vec<(Name, Body)> {
-        let mut events = Vec::new();
+    fn note_write(&mut self, host: Name, write: &WriteEvent, now: Nanos) {
         let shape = self.shape;
         let is_signal = write.is_accepted() && (write.job.is_none() == shape.has_leaders() || shape.is_turns());
         let runs = self
@@ -188,7 +177,7 @@ impl Writers {
             .get(&host)
             .is_some_and(|replica| replica.started <= write.sent);
         let Some(key) = shape.key_of(write).filter(|_| is_signal && runs) else {
-            return events;
+            return;
         };
         let is_exclusive = shape.has_leaders() && shape.holders() == 1;
         let mut writers = self.keys.remove(key).unwrap_or_default();
@@ -196,11 +185,11 @@ impl Writers {
         for old in writers.extract_if(.., |writer| {
             writer.host == host && writer.token < highest && highest < write.token
         }) {
-            self.end(key, &old, "it has a new token", &mut events);
+            self.end(key, &old, "it has a new token");
         }
         let own = writers.extract_if(.., |writer| writer.host == host).next();
         let is_late = is_exclusive && writers.iter().any(|writer| write.sent < writer.since);
-        if let Some(mut own) = own.or_else(|| (!is_late).then(|| self.begin(key, host, now, &mut events))) {
+        if let Some(mut own) = own.or_else(|| (!is_late).then(|| self.begin(key, host, now))) {
             let (first, count) = own.streak.unwrap_or((now, 0));
             let count = count.saturating_add(write.count());
             (own.last, own.token, own.streak) = (now, own.token.max(write.token), Some((first, count)));
@@ -212,40 +201,38 @@ impl Writers {
                 replaces && *times <= MAX_REPLACEMENTS
             };
             for old in writers.extract_if(.., is_replaced) {
-                self.end(key, &old, &format!("only {host} writes"), &mut events);
+                self.end(key, &old, &format!("only {host} writes"));
             }
             writers.push(own);
         }
         self.keys.insert(key.to_string(), writers);
-        events
     }
 
-    fn begin(&mut self, key: &str, host: Name, now: Nanos, events: &mut Vec<(Name, Body)>) -> Writer {
+    fn begin(&mut self, key: &str, host: Name, now: Nanos) -> Writer {
         let replica = self.hosts.entry(host).or_default();
-        let epoch = Epoch::NONE;
-        let token = None;
         replica.keys += 1;
         replica.last_key_reign.0 += 1;
         let reign = replica.last_key_reign;
+        let epoch = Epoch::NONE;
+        let token = None;
         if replica.keys == 1 {
             replica.reign = reign;
-            let elected = Body::Elected {
+            self.changes.push(Body::Elected {
                 host,
                 epoch,
                 token,
                 reign,
-            };
-            events.push((host, elected));
+            });
         }
         if self.shape.is_keyed() {
             let key = key.to_string();
-            let elected = UnsolicitedEvent::KeyElected {
+            self.changes.push(Body::KeyElected {
+                host,
                 key,
                 epoch,
                 token,
                 reign,
-            };
-            events.push((host, elected.into_body(host)));
+            });
         }
         Writer {
             host,
@@ -258,31 +245,23 @@ impl Writers {
         }
     }
 
-    fn end(&mut self, key: &str, writer: &Writer, why: &str, events: &mut Vec<(Name, Body)>) {
-        let Writer { host, reign, .. } = *writer;
+    fn end(&mut self, key: &str, &Writer { host, reign, .. }: &Writer, why: &str) {
         if self.shape.is_keyed() {
-            events.push((
+            self.changes.push(Body::KeyDeposed {
                 host,
-                UnsolicitedEvent::KeyDeposed {
-                    key: key.to_string(),
-                    reign,
-                    why: why.to_string(),
-                }
-                .into_body(host),
-            ));
+                key: key.into(),
+                reign,
+                why: why.into(),
+            });
         }
         let replica = self.hosts.get_mut(&host).expect("a reign ends with its process");
         replica.keys -= 1;
         if replica.keys == 0 {
-            let reign = replica.reign;
-            events.push((
+            self.changes.push(Body::Deposed {
                 host,
-                Body::Deposed {
-                    host,
-                    reign,
-                    why: why.to_string(),
-                },
-            ));
+                reign: replica.reign,
+                why: why.into(),
+            });
         }
     }
 }
@@ -299,8 +278,11 @@ mod tests {
             true => LeaderShape::Keys(splitbrain_core::shape::Leaders::ONE, None),
             false => LeaderShape::default(),
         };
-        let mut writers = Writers::new(shape, Nanos::secs(5));
-        let mut events = Vec::new();
+        let mut writers = Writers {
+            shape,
+            idle: Nanos::secs(5),
+            ..Writers::default()
+        };
         writers.hosts = ["c1", "c2"]
             .map(|host| (host.parse().unwrap(), Replica::default()))
             .into();
@@ -311,16 +293,16 @@ mod tests {
                 .as_object_mut()
                 .unwrap()
                 .extend(fields.as_object().cloned().unwrap_or_default());
-            events.extend(writers.expire(now));
-            events.extend(writers.note_write(host.parse().unwrap(), &serde_json::from_value(write).unwrap(), now));
+            writers.expire(now);
+            writers.note_write(host.parse().unwrap(), &serde_json::from_value(write).unwrap(), now);
         }
-        let name = |(host, body): (Name, Body)| match body {
-            Body::KeyElected { key, .. } => format!("+{host}:{key}"),
-            Body::KeyDeposed { key, .. } => format!("-{host}:{key}"),
-            Body::Elected { .. } => format!("+{host}"),
-            _ => format!("-{host}"),
+        let name = |body: &Body| match body {
+            Body::KeyElected { host, key, .. } => format!("+{host}:{key}"),
+            Body::KeyDeposed { host, key, .. } => format!("-{host}:{key}"),
+            Body::Elected { host, .. } => format!("+{host}"),
+            other => format!("-{}", other.host().unwrap()),
         };
-        events.into_iter().map(name).collect::<Vec<_>>().join(" ")
+        writers.changes.iter().map(name).collect::<Vec<_>>().join(" ")
     }
 
     /// Returns one write for each digit, which names its host. They are 500 ms apart.

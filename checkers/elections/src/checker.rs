@@ -230,7 +230,7 @@ impl Judge {
             let checkers: Vec<_> = checkers.filter(|info| keys::scope(info.name).is_some()).collect();
             keys::merge(&keyed, &self.state, &mut verdicts, |key| {
                 let mut judge = Judge::with(self.state.for_key(), &checkers);
-                keyed.replay(key, |event| judge.process_event(event));
+                keyed.replay(key, &mut |event| judge.process_event(event));
                 judge.state.grants = self.state.grants.clone();
                 judge.state.writes = self.state.writes.clone();
                 judge.state.fault_effects = self.state.fault_effects.clone();

@@ -20,8 +20,7 @@ use crate::rate::RateMeter;
 use crate::state::State;
 use crate::witness::idle_clock_jump;
 use splitbrain_core::action::Reconfiguration;
-use splitbrain_core::disk::ExpectedExits;
-use splitbrain_core::event::{RunPhase, TargetMatch};
+use splitbrain_core::event::{FaultStep, RunPhase, TargetMatch};
 use splitbrain_core::fault::Target;
 use splitbrain_core::plan::Subject;
 use splitbrain_core::verdict::SCHEDULING_DELAY;
@@ -48,12 +47,9 @@ struct Coverage {
     stalled: Nanos,
     scheduling_delay: Option<Nanos>,
     upgrades: usize,
-    /// Faults that were planned for a leader, but hit another host.
-    off_target: BTreeSet<u32>,
-    hits: u64,
-    missed: u64,
-    moved: u64,
-    may_end: ExpectedExits,
+    /// The result of each fault that was planned for a leader.
+    aims: Vec<(u32, TargetMatch)>,
+
     /// Maps each kind of problem to `(description of its first occurrence, number of occurrences)`.
     problems: BTreeMap<&'static str, (String, u64)>,
 }
@@ -83,10 +79,37 @@ impl Coverage {
         summary
     }
 
+    /// Says why the planned faults have tested too little.
+    fn lack_of_faults(&self, state: &State) -> Option<String> {
+        let plan = &state.header.plan;
+        let planned = plan.fault_kinds();
+        let effective = state.fault_effects.effective_kinds();
+        let absent: Vec<_> = planned.difference(&effective).map(|kind| kind.name()).collect();
+        let off_target = self.aims.iter().filter(|(_, hit)| *hit != TargetMatch::Hit);
+        let off_target: BTreeSet<_> = off_target.map(|(fault, _)| *fault).collect();
+        let mut faults = state.fault_effects.effective_faults();
+        if planned.is_empty() {
+            None
+        } else if effective.is_empty() {
+            Some("no planned fault took effect".into())
+        } else if !absent.is_empty() && state.header.has_fault_rounds() {
+            let mut why = format!("no {} fault took effect", absent.join(" or "));
+            if state.abort_reason.is_none() && state.phases.contains_key(&RunPhase::End) && !plan.has_episodes() {
+                why += ": increase the plan's time-limit, or decrease `every` in [faults]";
+            }
+            Some(why)
+        } else if faults.all(|(fault, _)| off_target.contains(&fault)) {
+            let faults = count(off_target.len() as u64, "fault", "faults");
+            Some(format!(
+                "{faults} targeted the leader but hit other hosts, and no other fault took effect"
+            ))
+        } else {
+            None
+        }
+    }
+
     fn reasons(&self, state: &State) -> Vec<String> {
         let mut why = Vec::new();
-        let absent = &state.header.plan.fault_kinds() - &state.fault_effects.effective_kinds();
-        let planned = !state.header.plan.fault_kinds().is_empty();
         if let Some(aborted) = &state.abort_reason {
             why.push(format!("the run was aborted: {aborted}"));
         }
@@ -98,28 +121,7 @@ impl Coverage {
         if shows_elections && elections(state) == 0 {
             why.push("no leader was elected".to_string());
         }
-        if planned && state.fault_effects.effective_faults().next().is_none() {
-            why.push("no planned fault took effect".to_string());
-        } else if !absent.is_empty() && state.header.has_fault_rounds() {
-            let kinds: Vec<&str> = absent.into_iter().map(FaultKind::name).collect();
-            let is_complete = state.abort_reason.is_none() && state.phases.contains_key(&RunPhase::End);
-            let remedy = if is_complete && !state.header.plan.has_episodes() {
-                ": increase the plan's time-limit, or decrease `every` in [faults]"
-            } else {
-                ""
-            };
-            why.push(format!("no {} fault took effect{remedy}", kinds.join(" or ")));
-        } else if planned
-            && state
-                .fault_effects
-                .effective_faults()
-                .all(|(fault, _)| self.off_target.contains(&fault))
-        {
-            let faults = count(self.off_target.len() as u64, "fault", "faults");
-            why.push(format!(
-                "{faults} targeted the leader but hit other hosts, and no other fault took effect"
-            ));
-        }
+        why.extend(self.lack_of_faults(state));
         let script = state.header.plan.script_with_upgrades(&state.header.hosts);
         let upgrades = script.iter().filter(|fault| fault.upgrade).count();
         if self.upgrades < upgrades {
@@ -193,30 +195,25 @@ impl Checker for Coverage {
 
     fn process_event(&mut self, event: &Event, state: &State) {
         self.rate.apply_event(event, &state.header.plan);
-        self.may_end.apply_event(event);
+
         self.upgrades += usize::from(matches!(
             event.completed_reconfiguration(),
             Some((_, Reconfiguration::Upgrade))
         ));
-        let error = || event.error.as_deref().unwrap_or("no reason given");
+        let error = event.error.as_deref().unwrap_or("no reason given");
+        let describe = |step: &FaultStep| format!("fault {} ({}): {error}", step.fault, step.description);
+        let has_failed = matches!(event.kind, Kind::Fail | Kind::Info);
         match &event.body {
+            Body::Fault(step) if event.kind == Kind::Invoke => {
+                _ = self.pending.insert(step.fault, step.description.clone())
+            }
             Body::Fault(step) => {
-                match event.kind {
-                    Kind::Invoke => drop(self.pending.insert(step.fault, step.description.clone())),
-                    _ => drop(self.pending.remove(&step.fault)),
-                }
-                match event.kind {
-                    Kind::Invoke | Kind::Ok => {}
-                    Kind::Fail | Kind::Info => {
-                        let description = format!("fault {} ({}): {}", step.fault, step.description, error());
-                        self.problem("a fault did not take effect", description);
-                    }
+                self.pending.remove(&step.fault);
+                if has_failed {
+                    self.problem("a fault did not take effect", describe(step));
                 }
             }
-            Body::Heal(step) if matches!(event.kind, Kind::Fail | Kind::Info) => {
-                let description = format!("fault {} ({}): {}", step.fault, step.description, error());
-                self.problem("a fault was not healed", description);
-            }
+            Body::Heal(step) if has_failed => self.problem("a fault was not healed", describe(step)),
             Body::Stalled { duration } => self.stalled += *duration,
             Body::SchedulingDelay { duration } => self.scheduling_delay = Some(*duration),
             Body::Aim {
@@ -224,16 +221,7 @@ impl Checker for Coverage {
                 hit,
                 target: Target::Leader,
                 ..
-            } => {
-                match hit {
-                    TargetMatch::Hit => self.hits += 1,
-                    TargetMatch::Missed => self.missed += 1,
-                    TargetMatch::Moved => self.moved += 1,
-                }
-                if *hit != TargetMatch::Hit {
-                    self.off_target.insert(*fault);
-                }
-            }
+            } => self.aims.push((*fault, *hit)),
             // A restart policy is how this host waits for other hosts.
             Body::Exited { host, .. }
                 if !state.phases.contains_key(&RunPhase::Faults)
@@ -242,7 +230,7 @@ impl Checker for Coverage {
                 host,
                 how,
                 crash: false,
-            } if !self.may_end.contains(*host) => {
+            } if !state.expected_exits.contains(*host) => {
                 self.problem("a process ended unexpectedly", format!("{host}: {how}"));
             }
             Body::Garbage { host, what } => {
@@ -303,9 +291,13 @@ impl Checker for Coverage {
                 add(&format!("{} faults", kind.name()), n);
             }
         }
-        add("leader hits", self.hits as usize);
-        add("leader missed", self.missed as usize);
-        add("leader moved", self.moved as usize);
+        for (name, wanted) in [
+            ("leader hits", TargetMatch::Hit),
+            ("leader missed", TargetMatch::Missed),
+            ("leader moved", TargetMatch::Moved),
+        ] {
+            add(name, self.aims.iter().filter(|(_, hit)| *hit == wanted).count());
+        }
         verdict
     }
 }

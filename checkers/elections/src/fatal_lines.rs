@@ -8,10 +8,9 @@ use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::fact;
 use crate::findings::count;
 use crate::state::State;
-use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::fatal_lines::{has_fatal_level, signature};
-use splitbrain_core::{Body, Environment, Event, Guarantee, Name, Nanos, Verdict};
+use splitbrain_core::{Anomaly, Body, Environment, Event, Guarantee, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -26,78 +25,75 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 const LAST_WORDS: Nanos = Nanos::secs(3);
 
 #[derive(Default)]
-struct FatalLines {
-    expected_exits: ExpectedExits,
-    lines: Vec<(Position, Name, String)>,
+struct FatalLines(Vec<Line>);
+
+struct Line {
+    at: Position,
+    host: Name,
+    text: String,
 }
 
-struct Group {
-    first: (Position, Name, String),
-    hosts: BTreeSet<Name>,
-    lines: u64,
+impl Line {
+    /// Returns `true` for the line with which a program exits on purpose after the loss of its leadership.
+    fn announces_step_down(&self, state: &State) -> bool {
+        let is_near =
+            |(host, time): &(Name, Nanos)| *host == self.host && time.0.abs_diff(self.at.time.0) <= LAST_WORDS.0;
+        has_fatal_level(&self.text) && state.step_downs.exits.iter().any(is_near)
+    }
 }
 
-/// Returns `true` for the line with which a program exits on purpose after the loss of its leadership.
-fn announces_step_down((at, host, line): &(Position, Name, String), state: &State) -> bool {
-    let is_near = |(exited, time): &(Name, Nanos)| exited == host && time.0.abs_diff(at.time.0) <= LAST_WORDS.0;
-    has_fatal_level(line) && state.step_downs.exits.iter().any(is_near)
+/// Describes the lines of one signature.
+fn describe(lines: &[&Line], state: &State) -> Anomaly {
+    let Line { at, host, text } = lines[0];
+    let hosts = Vec::from_iter(BTreeSet::from_iter(lines.iter().map(|line| line.host)));
+    let mut story = vec![format!("{host} logged (#{}): {text}", at.index)];
+    if lines.len() > 1 {
+        let hosts = count(hosts.len() as u64, "host", "hosts");
+        story.push(format!("{} lines of {hosts} have the same signature.", lines.len()));
+    }
+    let title = format!("{host} logged a fatal line: {text:.120}");
+    fact(Guarantee::FatalLines, title, story, &[*at], &hosts).judge(state)
 }
 
 impl Checker for FatalLines {
     fn topics(&self) -> &'static [Topic] {
-        &[Topic::Fault]
+        &[]
     }
 
-    fn process_event(&mut self, event: &Event, _: &State) {
-        self.expected_exits.apply_event(event);
-        if let Body::Fatal { host, line } = &event.body
-            && !self.expected_exits.contains(*host)
+    fn process_event(&mut self, event: &Event, state: &State) {
+        if let Body::Fatal { host, ref line } = event.body
+            && !state.expected_exits.contains(host)
         {
-            self.lines.push((event.position(), *host, line.clone()));
+            self.0.push(Line {
+                at: event.position(),
+                host,
+                text: line.clone(),
+            });
         }
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let mut all = BTreeMap::new();
-        for first in self.lines.iter().filter(|line| !announces_step_down(line, state)) {
-            let group = all.entry(signature(&first.2)).or_insert_with(|| Group {
-                first: first.clone(),
-                hosts: BTreeSet::new(),
-                lines: 0,
-            });
-            group.hosts.insert(first.1);
-            group.lines += 1;
+        let mut by_signature = BTreeMap::<_, Vec<_>>::new();
+        for line in self.0.iter().filter(|line| !line.announces_step_down(state)) {
+            by_signature.entry(signature(&line.text)).or_default().push(line);
         }
-        let describe = |group: &Group| {
-            let (at, host, line) = &group.first;
-            let hosts: Vec<_> = group.hosts.iter().copied().collect();
-            let mut story = vec![format!("{host} logged (#{}): {line}", at.index)];
-            if group.lines > 1 {
-                let hosts = count(hosts.len() as u64, "host", "hosts");
-                story.push(format!("{} lines of {hosts} have the same signature.", group.lines));
-            }
-            let title = format!("{host} logged a fatal line: {line:.120}");
-            fact(Guarantee::FatalLines, title, story, &[*at], &hosts).judge(state)
-        };
         let first_fault = state.fault_log.faults().iter().find(|fault| fault.id.is_some());
         let setup_end = state.phases.get(&RunPhase::Faults).map(|at| at.time);
-        let fault_free_until = first_fault
-            .map(|fault| fault.from)
-            .or(setup_end)
-            .filter(|_| state.promise_for(Guarantee::FatalLines).is_none());
-        let (notes, groups): (Vec<&Group>, Vec<&Group>) = all
-            .values()
-            .partition(|group| Some(group.first.0.time) < fault_free_until);
+        let fault_free_until = first_fault.map(|fault| fault.from).or(setup_end);
+        let is_promised = state.promise_for(Guarantee::FatalLines).is_some();
+        let is_note = |lines: &&Vec<&Line>| !is_promised && Some(lines[0].at.time) < fault_free_until;
+        let (notes, groups): (Vec<_>, Vec<_>) = by_signature.values().partition(is_note);
         let mut summary = match (groups.len(), notes.len()) {
             (0, 0) => "no log has a fatal line".to_string(),
             (0, _) => "no fault caused a new fatal line".to_string(),
             (n, _) => format!("fatal lines with {}", count(n as u64, "signature", "signatures")),
         };
-        if let Some((_, host, line)) = notes.iter().map(|group| &group.first).min() {
+        if let Some(Line { host, text, .. }) = notes.iter().map(|lines| lines[0]).min_by_key(|line| line.at) {
             let signatures = count(notes.len() as u64, "signature", "signatures");
             summary +=
-                &format!("; note: {signatures} occurred before the first fault, such as '{line:.120}' on {host}");
+                &format!("; note: {signatures} occurred before the first fault, such as '{text:.120}' on {host}");
         }
-        Verdict::new(CHECKER.name, summary, groups.into_iter().map(describe).collect())
+        let anomalies = groups.into_iter().map(|lines| describe(lines, state));
+        Verdict::new(CHECKER.name, summary, anomalies.collect())
     }
 }

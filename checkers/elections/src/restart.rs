@@ -15,7 +15,6 @@ use crate::facts::fact;
 use crate::findings::count;
 use crate::state::State;
 use crate::table::Kind;
-use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::plan::Subject;
 use splitbrain_core::{Action, Anomaly, Body, Event, FaultKind, Guarantee, Name, Nanos, Verdict};
@@ -30,7 +29,6 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 
 #[derive(Default)]
 struct Restart {
-    expected_exits: ExpectedExits,
     /// Crashes of each host, with the exit status and the last log lines.
     crashes: BTreeMap<Name, Vec<(Position, String)>>,
     /// Hosts that the healing of a clock fault has restarted, and the time until which others can crash because of it.
@@ -44,7 +42,6 @@ impl Checker for Restart {
     }
 
     fn process_event(&mut self, event: &Event, state: &State) {
-        self.expected_exits.apply_event(event);
         match &event.body {
             Body::Heal(step) if step.kind == FaultKind::Clock && !matches!(step.action, Action::Clock { .. }) => {
                 self.healing = Some((step.targets.clone(), event.time + excuses::notice_time(state)));
@@ -53,7 +50,7 @@ impl Checker for Restart {
             _ => {}
         }
         if let Body::Exited { host, how, crash: true } = &event.body
-            && !self.expected_exits.contains(*host)
+            && !state.expected_exits.contains(*host)
             && !state.step_downs.is_exit_a_step_down
             && (!state.shape.is_once() || state.fault_log.faults().iter().all(|fault| fault.id.is_none()))
         {

@@ -13,6 +13,7 @@ use splitbrain_analysis::timeline::Impacts;
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs, ReignInterval};
+use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::failover::{LeaderHits, Outages};
@@ -72,6 +73,7 @@ pub(crate) struct State {
     pub faults: ActiveFaults,
     pub fault_log: FaultLog,
     pub fault_effects: FaultEffects,
+    pub expected_exits: ExpectedExits,
     pub caught_steps: CaughtSteps,
     pub invariants: Vec<Check>,
     /// The hosts of the servers or the members.
@@ -150,6 +152,7 @@ impl State {
             faults: ActiveFaults::default(),
             fault_log: FaultLog::default(),
             fault_effects: FaultEffects::default(),
+            expected_exits: ExpectedExits::default(),
             caught_steps: CaughtSteps::default(),
             invariants: Vec::new(),
             servers: header
@@ -254,6 +257,7 @@ impl State {
         self.pauses.apply_event(event);
         self.fault_log.apply_event(event, &self.faults.periods);
         self.fault_effects.apply_event(event);
+        self.expected_exits.apply_event(event);
         self.caught_steps.apply_event(event, self.shape);
         Rc::make_mut(&mut self.grants).apply_event(event);
         let is_restart = matches!(event.body, Body::Started { incarnation: 2.., .. });

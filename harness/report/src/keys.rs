@@ -73,7 +73,7 @@ pub(crate) fn history_of_key(run: &Run, key: Option<String>) -> Vec<Event> {
     let mut events = Vec::new();
     let mut history = KeyedHistory::with_work_of(run.header, BTreeSet::from([key.clone()]));
     with_reigns(&run.header.plan, run.events, |event| history.push(event));
-    history.replay(&key, |event| events.push(event.clone()));
+    history.replay(&key, &mut |event| events.push(event.clone()));
     events
 }
 
@@ -113,7 +113,7 @@ impl Keys {
         );
         for key in findings.iter().filter_map(|finding| key_of(run, finding.first.anomaly)) {
             let mut events = Vec::new();
-            history.replay(&key, |event| events.push(event.clone()));
+            history.replay(&key, &mut |event| events.push(event.clone()));
             let timeline = Timeline::of_key(run.header, &events);
             keys.subjects.insert(key, KeySubject { events, timeline });
         }
@@ -137,7 +137,7 @@ impl Keys {
 
 fn measure(run: &Run, history: &KeyedHistory, key: &str) -> (Vec<ReignInterval>, Outages) {
     let mut leadership = Leadership::new(run.header, Pauses::default());
-    history.replay(key, |event| leadership.apply_event(event));
+    history.replay(key, &mut |event| leadership.apply_event(event));
     let outages = run.events.last().map(|last| leadership.measure(last.position()).1);
     (leadership.reigns().to_vec(), outages.unwrap_or_default())
 }

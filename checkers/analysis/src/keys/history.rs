@@ -8,32 +8,33 @@
 //! can decide a verdict: the last ones before each change, the first ones after a start, a phase or an unreadable
 //! status, and all answers of a leader that has a reason to step down.
 use super::holders::Holders;
+use indexmap::IndexMap;
 use splitbrain_core::belief::Claim;
 use splitbrain_core::event::Position;
 use splitbrain_core::shape::MAX_KEYS;
 use splitbrain_core::{Body, Epoch, Event, Header, Kind, Name, Process, Role, Status};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// The events of a run with keys, grouped by key.
 pub struct KeyedHistory {
     holders: Holders,
     /// Whether a leader must step down without a rival, when it has lost contact with the servers.
     needs_all_answers: bool,
-    has_too_many_keys: bool,
+
     /// The keys whose work is kept. `None` stands for all keys.
     keeps_work_of: Option<BTreeSet<String>>,
     /// The events of all keys, except their work lines. With a list for each key, many keys would spend most of their
     /// time in the allocator.
     own: Vec<Event>,
-    work: WorkTexts,
-    keys: KeyMap,
+    /// The texts of the work lines, one after another.
+    text: String,
+    /// A search in a tree of many keys would take most of the time of [`KeyedHistory::push`].
+    keys: IndexMap<String, OfKey>,
     shared: Vec<Event>,
-    hosts: BTreeMap<Name, Answers>,
+    hosts: IndexMap<Name, Answers>,
     requests: BTreeMap<u32, Position>,
 }
-
-/// Finds a key for each event. A search in a tree of many keys would take most of the time of [`KeyedHistory::push`].
-type KeyMap = indexmap::IndexMap<String, OfKey>;
 
 #[derive(Default)]
 struct OfKey {
@@ -44,69 +45,14 @@ struct OfKey {
 }
 
 /// A `worked` event. Such events are most of a history, and need a tenth of the memory in this form.
-#[derive(Clone, Copy)]
 struct Work {
     at: Position,
-    /// Numbers in [`WorkTexts`].
+    /// Position of the host in `hosts`.
     host: u32,
-    line: u32,
+    /// Position of the line in `text`.
+    line: Range<usize>,
     /// Number of the earlier answers of the host. A replay would otherwise search for it at each line.
     answers: u32,
-}
-
-/// The hosts and the lines of the work of all keys.
-#[derive(Default)]
-struct WorkTexts {
-    hosts: Vec<Name>,
-    text: String,
-    /// The end of each line in `text`.
-    ends: Vec<usize>,
-}
-
-impl WorkTexts {
-    /// Stores the texts of an event. `previous` is the last event of its key, which often has the same line.
-    fn add(&mut self, at: Position, host: Name, line: &str, answers: u32, previous: Option<&Work>) -> Work {
-        let host = self.hosts.iter().position(|known| *known == host).unwrap_or_else(|| {
-            self.hosts.push(host);
-            self.hosts.len() - 1
-        });
-        let known = previous
-            .map(|work| work.line)
-            .filter(|number| self.line(*number) == line);
-        let line = known.unwrap_or_else(|| {
-            self.text += line;
-            self.ends.push(self.text.len());
-            self.ends.len() as u32 - 1
-        });
-        Work {
-            at,
-            host: host as u32,
-            line,
-            answers,
-        }
-    }
-
-    fn line(&self, number: u32) -> &str {
-        let start = number.checked_sub(1).map_or(0, |before| self.ends[before as usize]);
-        &self.text[start..self.ends[number as usize]]
-    }
-
-    fn host(&self, work: &Work) -> Name {
-        self.hosts[work.host as usize]
-    }
-
-    fn event(&self, work: &Work) -> Event {
-        let host = self.host(work);
-        let line = self.line(work.line).to_string();
-        Event {
-            index: work.at.index,
-            time: work.at.time,
-            process: Process::Host(host),
-            kind: Kind::Info,
-            body: Body::Worked { host, line },
-            error: None,
-        }
-    }
 }
 
 #[derive(Default)]
@@ -138,12 +84,12 @@ impl KeyedHistory {
                 .collect(),
             holders,
             needs_all_answers: header.promises.iter().any(|promise| promise.from_lost_contact),
-            has_too_many_keys: false,
+
             keeps_work_of: None,
             own: Vec::new(),
-            work: WorkTexts::default(),
+            text: String::new(),
             shared: Vec::new(),
-            hosts: BTreeMap::new(),
+            hosts: IndexMap::new(),
             requests: BTreeMap::new(),
         }
     }
@@ -158,47 +104,33 @@ impl KeyedHistory {
 
     /// Adds the next event of the run.
     pub fn push(&mut self, event: &Event) {
-        if self.has_too_many_keys {
+        if self.has_too_many_keys() {
             return;
         }
-        if let Body::KeyWorked {
-            host,
-            ref key,
-            ref line,
-        } = event.body
-        {
-            if self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key)) {
-                let answers = self.hosts.get(&host).map_or(0, |answers| answers.all.len() as u32);
-                self.change_key(key, |key, texts| {
-                    let work = texts.add(event.position(), host, line, answers, key.work.last());
-                    key.work.push(work);
-                });
-            }
-            return;
+        if let Body::KeyWorked { host, key, line } = &event.body {
+            return self.add_work(event.position(), *host, key, line);
         }
-        if let Some(key) = event
-            .write()
-            .and_then(|(_, write)| write.key.as_ref().filter(|_| write.is_work()))
-        {
-            if self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key)) {
-                let position = self.own.len();
-                self.change_key(key, |key, _| key.own.push(position));
-                self.own.push(Event::clone(event));
+        if let Some((_, write)) = event.write() {
+            if let Some(key) = &write.key
+                && write.is_work()
+                && self.keeps_work_of(key)
+            {
+                self.add_own(key, event.clone());
             }
             return;
         }
         if let Some((key, body)) = event.without_key() {
-            if matches!(body, Body::Effects { .. }) && self.holders.shape().has_job_rows() {
-                return;
+            if !matches!(body, Body::Effects { .. }) || !self.holders.shape().has_job_rows() {
+                self.holders.apply_event(event);
+                self.add_own(
+                    key,
+                    Event {
+                        body,
+                        error: None,
+                        ..*event
+                    },
+                );
             }
-            self.holders.apply_event(event);
-            let position = self.own.len();
-            self.change_key(key, |key, _| key.own.push(position));
-            self.own.push(Event {
-                body,
-                error: None,
-                ..*event
-            });
             return;
         }
         match event.body {
@@ -214,12 +146,45 @@ impl KeyedHistory {
         self.shared.push(Event::clone(event));
     }
 
-    fn change_key(&mut self, name: &str, change: impl FnOnce(&mut OfKey, &mut WorkTexts)) {
-        match self.keys.get_mut(name) {
-            Some(key) => change(key, &mut self.work),
-            None => change(self.keys.entry(name.to_string()).or_default(), &mut self.work),
+    fn keeps_work_of(&self, key: &str) -> bool {
+        self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key))
+    }
+
+    /// Returns the position of a key in `keys`. Only a new key allocates.
+    fn find_or_add(&mut self, key: &str) -> usize {
+        let known = self.keys.get_index_of(key);
+        known.unwrap_or_else(|| self.keys.insert_full(key.to_string(), OfKey::default()).0)
+    }
+
+    fn add_own(&mut self, key: &str, event: Event) {
+        let key = self.find_or_add(key);
+        self.keys[key].own.push(self.own.len());
+        self.own.push(event);
+    }
+
+    fn add_work(&mut self, at: Position, host: Name, key: &str, line: &str) {
+        if !self.keeps_work_of(key) {
+            return;
         }
-        self.has_too_many_keys = self.keys.len() > MAX_KEYS;
+        let key = self.find_or_add(key);
+        let work = &mut self.keys[key].work;
+        let line = match work.last() {
+            // A key often has the same line again.
+            Some(last) if self.text[last.line.clone()] == *line => last.line.clone(),
+            _ => {
+                self.text += line;
+                self.text.len() - line.len()..self.text.len()
+            }
+        };
+        // To compare a few names is faster than to hash one.
+        let known = self.hosts.keys().position(|known| *known == host);
+        let host = known.unwrap_or_else(|| self.hosts.insert_full(host, Answers::default()).0);
+        work.push(Work {
+            at,
+            host: host as u32,
+            line,
+            answers: self.hosts[host].all.len() as u32,
+        });
     }
 
     fn add_answer(&mut self, event: &Event, host: Name) {
@@ -251,7 +216,7 @@ impl KeyedHistory {
 
     /// Returns `true` if the run has exceeded [`MAX_KEYS`]. The history then lacks all later events.
     pub fn has_too_many_keys(&self) -> bool {
-        self.has_too_many_keys
+        self.keys.len() > MAX_KEYS
     }
 
     /// Returns who leads each key after the last event.
@@ -290,21 +255,18 @@ impl KeyedHistory {
     }
 
     /// Passes the history of `key` to `visit`. Of the events that name a key, only the writes keep it.
-    pub fn replay(&self, key: &str, mut visit: impl FnMut(&Event)) {
-        self.replay_to(key, &mut |event| visit(event));
-    }
-
-    /// Without type parameters, the callers do not compile this function again.
-    fn replay_to(&self, key: &str, visit: &mut dyn FnMut(&Event)) {
+    pub fn replay(&self, key: &str, visit: &mut dyn FnMut(&Event)) {
         let own = self.changes_of(key);
         let work = self.work_of(key);
         // A key that the plan does not list may not exist before its first event.
-        let first = own
-            .first()
-            .map(|event| event.index)
-            .into_iter()
-            .chain(work.first().map(|work| work.at.index));
-        let first = first.min().filter(|_| !self.holders.is_declared(key));
+        let starts = [
+            own.first().map(|event| event.index),
+            work.first().map(|work| work.at.index),
+        ];
+        let first = match starts.into_iter().flatten().min() {
+            Some(first) if !self.holders.is_declared(key) => first,
+            _ => 0,
+        };
         let changes = self
             .shared
             .iter()
@@ -314,10 +276,10 @@ impl KeyedHistory {
         let mut steps: Vec<(u64, KeyEvent)> = changes.chain(work).collect();
         // This sort only merges, because each part is in order. A change precedes the work with the same index.
         steps.sort_by_key(|(index, _)| *index);
-        let mut selection = Selection::new(self, first.unwrap_or(0));
+        let mut selection = Selection::new(self, first);
         for (_, step) in &steps {
             match step {
-                KeyEvent::Work(work) => selection.advance_to_work(work),
+                KeyEvent::Work(work) => selection.select(work.host as usize, work.answers as usize),
                 KeyEvent::Change(event) => selection.advance_to(event),
             }
         }
@@ -330,11 +292,24 @@ impl KeyedHistory {
                 visit(&answer.to_event());
             }
             match step {
-                KeyEvent::Work(work) => visit(&self.work.event(work)),
+                KeyEvent::Work(work) => visit(&self.work_event(work)),
                 KeyEvent::Change(event) => visit(event),
             }
         }
         answers.for_each(|answer| visit(&answer.to_event()));
+    }
+
+    fn work_event(&self, work: &Work) -> Event {
+        let host = self.hosts.keys()[work.host as usize];
+        let line = self.text[work.line.clone()].to_string();
+        Event {
+            index: work.at.index,
+            time: work.at.time,
+            process: Process::Host(host),
+            kind: Kind::Info,
+            body: Body::Worked { host, line },
+            error: None,
+        }
     }
 }
 
@@ -426,14 +401,6 @@ impl<'a> Selection<'a> {
             first,
             highest: Epoch::NONE,
             events: Vec::new(),
-        }
-    }
-
-    fn advance_to_work(&mut self, work: &Work) {
-        let host = self.history.work.host(work);
-        match self.hosts.iter().position(|cursor| cursor.host == host) {
-            Some(own) => self.select(own, work.answers as usize),
-            None => self.select_for_all(work.at.index),
         }
     }
 

@@ -121,18 +121,12 @@ impl CaughtSteps {
         }
         for (id, catch) in &mut self.0 {
             match &event.body {
-                Body::StepCaught(host, step) if step.fault == Some(*id) => {
-                    catch
-                        .caught
-                        .get_or_insert_with(|| (*host, event.position(), StepEvent::clone(step)));
-                }
-                Body::Step(host, step) if step.fault == Some(*id) => {
-                    // The outcome of a late answer is known before the gate reports its catch.
-                    let caught = catch
-                        .caught
-                        .get_or_insert_with(|| (*host, event.position(), StepEvent::clone(step)));
-                    if caught.0 == *host {
-                        caught.2.clone_from(step);
+                // The outcome of a late answer is known before the gate reports its catch.
+                Body::StepCaught(host, step) | Body::Step(host, step) if step.fault == Some(*id) => {
+                    let first = || (*host, event.position(), StepEvent::clone(step));
+                    let (own, _, request) = catch.caught.get_or_insert_with(first);
+                    if own == host && matches!(event.body, Body::Step(..)) {
+                        request.clone_from(step);
                     }
                 }
                 Body::Heal(step) if step.fault == *id && step.ends_fault() => {
