@@ -11,7 +11,7 @@ use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Kind, TargetMatch};
 use splitbrain_core::fault::Target;
 use splitbrain_core::op::{Role, Status};
-use splitbrain_core::plan::Subject;
+use splitbrain_core::sources::{Cadence, Source};
 use splitbrain_core::{Action, Body, Epoch, Event, FaultKind, Name, Nanos, Plan, Reign, SmallMap};
 
 /// Leadership that a host has reported.
@@ -54,6 +54,8 @@ pub(crate) struct LeaderTargeting {
     expected_exits: ExpectedExits,
     /// Whether all hosts can lead at once: they share keys, permits or jobs, or each one accepts writes.
     can_all_lead: bool,
+    /// Whether the target `leader` is the host that has started the last job or turn, because the run has no leader.
+    aims_at_worker: bool,
     pub(crate) holders: Holders,
 }
 
@@ -61,21 +63,19 @@ impl LeaderTargeting {
     /// Returns an error if a fault of the plan names a key, but reigns have no keys.
     pub(crate) fn new(plan: &Plan) -> Result<LeaderTargeting, String> {
         let holders = Holders::new(plan);
+        let sources = holders.sources();
         let mut targets = plan
             .fault_targets()
             .chain(plan.script.iter().filter_map(|fault| fault.of.as_ref()));
-        match targets.find(|target| target.key().is_some() && !holders.shape().is_keyed()) {
+        match targets.find(|target| target.key().is_some() && !sources.has_keys) {
             Some(target) => Err(format!(
                 "target {target}: the leaders of this run have no keys: use leader, or add a key to the signal, as in \
                  elected = 'acquired (?P<key>\\S+)'"
             )),
             None => Ok(LeaderTargeting {
-                can_all_lead: !holders.shape().is_single() || plan.subject() == Subject::Database,
-                work_gap: plan
-                    .deploy
-                    .judged_signal()
-                    .filter(|signal| signal.elected.is_none() && !signal.is_sampled())
-                    .map(|signal| signal.idle.unwrap_or_default()),
+                can_all_lead: !sources.has_one_leader() || sources.leader == Some(Source::Clients),
+                work_gap: sources.claim.is_none().then(|| sources.idle.unwrap_or_default()),
+                aims_at_worker: sources.leader.is_none() && sources.start().is_some(),
                 holders,
                 ..LeaderTargeting::default()
             }),
@@ -105,7 +105,7 @@ impl LeaderTargeting {
         };
         if let Some(key) = key {
             return of_key(key);
-        } else if self.is_pool() && self.holders.shape().has_job_lines() {
+        } else if self.aims_at_worker {
             return self.last_worker(among);
         }
         let claims = self.claims.iter().filter(|(host, _)| among.contains(host));
@@ -116,14 +116,11 @@ impl LeaderTargeting {
             .or_else(|| self.holders.declared_keys().find_map(of_key))
     }
 
-    fn is_pool(&self) -> bool {
-        !self.holders.shape().has_leaders()
-    }
-
     /// Returns the host that has run the last job. If the log shows when steady jobs end, the host must still be busy.
     fn last_worker(&self, among: &[Name]) -> Option<(Name, Claim)> {
-        let shape = self.holders.shape();
-        let is_fit = |host: &Name| !shape.has_job_ends() || shape.has_schedule() || self.claims.get(host).is_some();
+        let sources = self.holders.sources();
+        let is_fit =
+            |host: &Name| !sources.has_job_ends || sources.cadence == Cadence::Ticks || self.claims.get(host).is_some();
         let host = self.holders.last_worker(among.iter().copied().filter(is_fit))?;
         Some((
             host,
@@ -357,12 +354,10 @@ impl LeaderTargeting {
         let watched = self.watched.remove(at);
         let host = watched.host;
         let (hit, found) = match (watched.moved, watched.claim) {
-            (_, Some(_)) if self.holders.shape().skips_waits() => {
+            (_, Some(_)) if self.aims_at_worker && self.holders.sources().cadence == Cadence::Ticks => {
                 (TargetMatch::Hit, format!("{host} had the last job or the lease"))
             }
-            (_, Some(_)) if self.is_pool() && self.holders.shape().has_job_lines() => {
-                (TargetMatch::Hit, format!("{host} had started the last job"))
-            }
+            (_, Some(_)) if self.aims_at_worker => (TargetMatch::Hit, format!("{host} had started the last job")),
             (Some(moved), _) => (TargetMatch::Moved, format!("{moved} before the fault took effect")),
             (None, Some(Claim { epoch, .. })) => {
                 let epoch = of_epoch(epoch);

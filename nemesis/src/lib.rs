@@ -65,6 +65,7 @@ use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Kind, RunPhase, TargetMatch};
 use splitbrain_core::fault::Target;
 use splitbrain_core::script::{Injection, ScheduledFault};
+use splitbrain_core::sources::Cadence;
 use splitbrain_core::{
     Body, ClientKind, Command, Event, FaultKind, Generator, HostSpec, Name, Nanos, NextCommand, Op, Plan, RunView,
 };
@@ -151,8 +152,9 @@ impl Nemesis {
     /// Sets the times for which episodes wait. The arguments are the system's election timeout or lease time (default:
     /// 1 s), and the time within which it recovers (default: 15 s).
     pub fn set_timers_of_episodes(&mut self, failure_timeout: Nanos, recovery_timeout: Nanos) {
+        let sources = self.leaders.holders.sources();
         // The checkers can judge jobs that start at least twice in the recovery time.
-        let next_job = Nanos(recovery_timeout.0 / 2 * u64::from(self.leaders.holders.shape().has_job_lines()));
+        let next_job = sources.start().map_or(Nanos::ZERO, |_| Nanos(recovery_timeout.0 / 2));
         self.leader_timeout = LEADER_TIMEOUT
             .max(next_job)
             .max(self.leaders.work_gap.unwrap_or_default());
@@ -161,7 +163,7 @@ impl Nemesis {
         if let Some(episodes) = &mut self.episodes {
             episodes.failure_timeout = failure_timeout;
             episodes.recovery_timeout = recovery_timeout;
-            let start = recovery_timeout * u64::from(self.leaders.holders.shape().is_once());
+            let start = recovery_timeout * u64::from(sources.cadence == Cadence::Once);
             episodes.trigger_timeout = failure_timeout.max(next_job).max(start);
         }
     }
@@ -388,8 +390,8 @@ impl Nemesis {
     }
 
     fn follow_steps(&mut self, event: &Event) {
-        let shape = self.leaders.holders.shape();
-        self.caught_steps.apply_event(event, shape);
+        let sources = self.leaders.holders.sources();
+        self.caught_steps.apply_event(event, sources);
         for (fault, catch) in &self.caught_steps.0 {
             if let Some(host) = catch.host()
                 && let Some(lasting) = self.ledger.narrow(*fault, host)
@@ -399,13 +401,13 @@ impl Nemesis {
                 entry.grace = (kind == FaultKind::Terminate).then_some(self.grace);
                 self.schedule.insert_derived(entry, &self.topology);
             }
-            if catch.passed.is_some_and(|(_, at)| at.index == event.index) && shape.has_leaders() {
+            if catch.passed.is_some_and(|(_, at)| at.index == event.index) && sources.leader.is_some() {
                 let hold = faults::hold_of_rival(catch, self.failure_timeout);
                 hold.into_iter()
                     .for_each(|entry| self.schedule.insert_derived(entry, &self.topology));
             }
             self.ledger.move_end(*fault, |lasting| {
-                faults::end_of_step(catch, lasting, self.recovery_timeout, !shape.has_leaders())
+                faults::end_of_step(catch, lasting, self.recovery_timeout, sources.leader.is_none())
             });
         }
     }
@@ -414,7 +416,7 @@ impl Nemesis {
     fn apply_event(&mut self, event: &Event) {
         self.idle_until = Nanos::ZERO;
         self.ledger.notify(event, &self.topology);
-        self.caught_writes.apply_event(event, self.leaders.holders.shape());
+        self.caught_writes.apply_event(event, self.leaders.holders.sources());
         for (fault, catch) in &self.caught_writes.0 {
             self.ledger.move_end(*fault, |lasting| {
                 faults::end_of_catch(catch, lasting, self.recovery_timeout)

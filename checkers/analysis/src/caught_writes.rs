@@ -2,7 +2,7 @@
 //!
 //! One fault catches several writes if they share a packet or a transaction.
 use splitbrain_core::event::Position;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::writes::{WriteEvent, WriteFault, WriteOutcome};
 use splitbrain_core::{Body, Event, Kind, Name, Nanos};
 use std::collections::BTreeMap;
@@ -128,7 +128,7 @@ impl Gaps {
 
 impl CaughtWrites {
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &Event, shape: LeaderShape) {
+    pub fn apply_event(&mut self, event: &Event, sources: Sources) {
         let at = event.position();
         match (&event.body, event.kind) {
             (Body::WriteHeld(_, write), _) => {
@@ -157,7 +157,7 @@ impl CaughtWrites {
                         caught: None,
                         released: None,
                         writes: Vec::new(),
-                        needs_job: kind == WriteFault::LostAnswer || shape.holders() > 1,
+                        needs_job: kind == WriteFault::LostAnswer || sources.holders > 1,
                         rivals: BTreeMap::new(),
                     };
                     self.0.insert(step.fault, catch);

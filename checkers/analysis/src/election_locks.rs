@@ -7,6 +7,7 @@
 //! Some servers do not tell who holds a lock. Such a grant belongs to the only host that was elected at its start.
 use crate::grants::{Grant, GrantLog};
 use splitbrain_core::belief::ReignInterval;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Name, Nanos, Plan};
 use std::collections::BTreeMap;
@@ -149,15 +150,13 @@ pub fn find<'a>(log: &'a GrantLog, reigns: &[ReignInterval], is_single: bool) ->
 pub fn lock_servers(plan: &Plan, log: &GrantLog, reigns: &[ReignInterval]) -> Option<Vec<Name>> {
     let mut kinds = Some(plan.deploy.server_kinds()).filter(|kinds| !kinds.is_empty())?;
     let named = plan.deploy.witness.as_ref().and_then(|keys| keys.server);
-    let grants = match plan.shape().has_leaders() {
-        true => {
-            let locks = find(log, reigns, plan.shape().is_single()).into_iter();
-            locks
-                .flat_map(|lock| lock.holds)
-                .map(|hold| hold.grant)
-                .collect::<Vec<_>>()
+    let sources = Sources::of(plan);
+    let grants: Vec<_> = match sources.leader {
+        Some(_) => {
+            let locks = find(log, reigns, sources.has_one_leader()).into_iter();
+            locks.flat_map(|lock| lock.holds).map(|hold| hold.grant).collect()
         }
-        false => log.grants().iter().collect(),
+        None => log.grants().iter().collect(),
     };
     kinds.retain(|kind| match named {
         Some(_) => kind.lock_server() == named,

@@ -5,7 +5,7 @@
 //! silent, and gets a lock that another one has held since its own last grant. Readers get a step-down and an election
 //! with the position of this grant, and higher numbers for the later reigns of this process. The first line can come
 //! before the event of the grant, so a line after such a silence is a return too if that lock is free.
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::witness::{LockChange, LockEvent};
 use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Plan, Process, Reign};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,8 +82,9 @@ fn is_unusual(first: Nanos, second: Nanos, third: Nanos) -> bool {
 impl Returns {
     /// Returns `None` if the plan has another signal, no witness, or several leaders.
     pub(crate) fn of(plan: &Plan) -> Option<Returns> {
-        let shape = plan.shape();
-        (is_work_the_signal(plan, shape) && plan.has_witnesses() && shape.is_single()).then(Returns::default)
+        let sources = Sources::of(plan);
+        (sources.leader == Some(Source::Line) && plan.has_witnesses() && sources.has_one_leader())
+            .then(Returns::default)
     }
 
     /// Passes the changes of the reigns that precede `event` to `visit`, and then the event itself.
@@ -171,13 +172,4 @@ impl Returns {
         *reign = worker.renumber(*reign);
         Some(body)
     }
-}
-
-/// Returns `true` if an observer answers that its replica leads only after a further line of work.
-pub(crate) fn is_work_the_signal(plan: &Plan, shape: LeaderShape) -> bool {
-    let signal = plan.deploy.judged_signal();
-    signal.is_some_and(|signal| signal.work.is_some() && signal.elected.is_none() && !signal.is_sampled())
-        && shape.has_leaders()
-        && !shape.follows_writes()
-        && !plan.deploy.leads_by_writes()
 }

@@ -5,7 +5,7 @@
 use splitbrain_core::Body;
 use splitbrain_core::calendar::{TickEvent, TickStep};
 use splitbrain_core::event::Position;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::{Event, Name, Nanos};
 use std::collections::BTreeMap;
 
@@ -36,12 +36,12 @@ pub struct TickLog {
 
 impl TickLog {
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &Event, shape: LeaderShape) {
+    pub fn apply_event(&mut self, event: &Event, sources: Sources) {
         let at = event.position();
         let Some(host) = event.body.reporter() else {
             return;
         };
-        match (&event.body, shape.started_job(&event.body)) {
+        match (&event.body, sources.started_job(&event.body)) {
             (Body::Skipped(_, skip), _) => self.skips.push((at, skip.duration)),
             (Body::Tick(_, tick), _) => self.add_step(tick, at),
             (Body::JobFinished { key, .. }, _) => {
@@ -49,7 +49,7 @@ impl TickLog {
                     self.ticks[*tick].is_finished = true;
                 }
             }
-            (_, Some(key)) if shape.has_schedule() => self.add_job(key, host, at),
+            (_, Some(key)) if sources.cadence == Cadence::Ticks => self.add_job(key, host, at),
             _ => {}
         }
     }

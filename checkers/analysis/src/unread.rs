@@ -2,6 +2,7 @@
 use crate::election_locks::find;
 use crate::grants::GrantLog;
 use splitbrain_core::belief::ReignInterval;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::writes::UnreadTraffic;
 use splitbrain_core::{Body, Event, Header, HostRole, Name};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,8 +70,8 @@ impl UnreadConnections {
         if self.0.is_empty() {
             return Vec::new();
         }
-        let shape = header.plan.shape();
-        let mut servers: BTreeSet<Name> = if shape.has_leaders() && shape.is_single() {
+        let sources = Sources::of(&header.plan);
+        let mut servers: BTreeSet<Name> = if sources.has_one_leader() {
             let holds = find(log, reigns, true).into_iter().flat_map(|lock| lock.holds);
             holds.map(|hold| hold.grant.server).collect()
         } else {

@@ -7,7 +7,7 @@
 //!
 //! Caveat: a reign lasts beyond its last write, so two reigns that overlap prove nothing.
 use crate::returns::Returns;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::writes::WriteEvent;
 use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Plan, Process, Reign, Role, Status, Token};
 use std::collections::BTreeMap;
@@ -40,13 +40,14 @@ pub enum DerivedReigns {
 impl DerivedReigns {
     /// Returns `None` if the observers report all reigns.
     pub fn of(plan: &Plan) -> Option<DerivedReigns> {
-        match plan.shape().follows_writes() {
-            true => Some(DerivedReigns::Writers(Writers {
-                shape: plan.shape(),
+        let sources = Sources::of(plan);
+        match sources.reign {
+            Some(Source::Write) => Some(DerivedReigns::Writers(Writers {
+                sources,
                 idle: plan.write_idle(),
                 ..Writers::default()
             })),
-            false => Returns::of(plan).map(DerivedReigns::Returns),
+            _ => Returns::of(plan).map(DerivedReigns::Returns),
         }
     }
 
@@ -62,7 +63,7 @@ impl DerivedReigns {
 /// The reigns of a run whose only signal is its writes.
 #[derive(Default)]
 pub struct Writers {
-    shape: LeaderShape,
+    sources: Sources,
     idle: Nanos,
     /// The reigns of each key. A run without keys has the key `""`.
     keys: BTreeMap<String, Vec<Writer>>,
@@ -170,16 +171,18 @@ impl Writers {
     }
 
     fn note_write(&mut self, host: Name, write: &WriteEvent, now: Nanos) {
-        let shape = self.shape;
-        let is_signal = write.is_accepted() && (write.job.is_none() == shape.has_leaders() || shape.is_turns());
+        let sources = self.sources;
+        let is_signal =
+            write.is_accepted() && (write.job.is_none() == sources.leader.is_some() || sources.turn.is_some());
         let runs = self
             .hosts
             .get(&host)
             .is_some_and(|replica| replica.started <= write.sent);
-        let Some(key) = shape.key_of(write).filter(|_| is_signal && runs) else {
+        if !is_signal || !runs {
             return;
-        };
-        let is_exclusive = shape.has_leaders() && shape.holders() == 1;
+        }
+        let Some(key) = sources.key_of(write) else { return };
+        let is_exclusive = sources.leader.is_some() && sources.holders == 1;
         let mut writers = self.keys.remove(key).unwrap_or_default();
         let highest = writers.iter().filter_map(|writer| writer.token).max();
         for old in writers.extract_if(.., |writer| {
@@ -224,7 +227,7 @@ impl Writers {
                 reign,
             });
         }
-        if self.shape.is_keyed() {
+        if self.sources.has_keys {
             let key = key.to_string();
             self.changes.push(Body::KeyElected {
                 host,
@@ -246,7 +249,7 @@ impl Writers {
     }
 
     fn end(&mut self, key: &str, &Writer { host, reign, .. }: &Writer, why: &str) {
-        if self.shape.is_keyed() {
+        if self.sources.has_keys {
             self.changes.push(Body::KeyDeposed {
                 host,
                 key: key.into(),
@@ -274,12 +277,10 @@ mod tests {
     /// Returns the changes that the writes cause: `+c1` is an election, and `-c1:a` ends a reign of the key `a`. Each
     /// write has a time in milliseconds, a host and further fields. Only c1 and c2 run.
     fn changes(is_keyed: bool, writes: impl IntoIterator<Item = (u64, &'static str, Value)>) -> String {
-        let shape = match is_keyed {
-            true => LeaderShape::Keys(splitbrain_core::shape::Leaders::ONE, None),
-            false => LeaderShape::default(),
-        };
+        let mut sources = Sources::default();
+        sources.has_keys = is_keyed;
         let mut writers = Writers {
-            shape,
+            sources,
             idle: Nanos::secs(5),
             ..Writers::default()
         };

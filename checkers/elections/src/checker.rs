@@ -1,10 +1,11 @@
 //! Defines the interface of a checker, and the [`Judge`], which runs all checkers on one history.
 use crate::findings::Findings;
+use crate::keys::{self, Scope};
+use crate::lock_promises;
 use crate::state::{State, StrongEvidence};
-use crate::{keys, lock_promises};
 use splitbrain_analysis::keys::KeyedHistory;
 use splitbrain_analysis::writers::DerivedReigns;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Header, Verdict};
 
 /// Category of events to which a checker can subscribe. Only events that occur often belong to a category.
@@ -101,15 +102,46 @@ pub struct CheckerInfo {
     pub name: &'static str,
     /// Property that the checker verifies, in one sentence.
     pub about: &'static str,
-    /// Whether the checker applies to a history with this header.
+    /// Whether the plan or the promises ask for the checker. Its row says which sources it needs.
     pub(crate) applies: fn(&Header) -> bool,
     pub(crate) new: fn() -> Box<dyn Checker>,
+}
+
+/// A checker with the sources that it needs. Rows with the same name judge one guarantee by different sources, and
+/// share one verdict.
+#[derive(Clone, Copy)]
+pub(crate) struct Row {
+    pub checker: CheckerInfo,
+    pub has_sources: fn(Sources) -> bool,
+    /// `None` for a checker that judges a run with keys as a whole.
+    pub scope: Option<Scope>,
+}
+
+impl Row {
+    pub const fn of(checker: CheckerInfo) -> Row {
+        Row {
+            checker,
+            has_sources: |_| true,
+            scope: None,
+        }
+    }
+
+    pub const fn needs(self, has_sources: fn(Sources) -> bool) -> Row {
+        Row { has_sources, ..self }
+    }
+
+    pub const fn per_key(self, scope: Scope) -> Row {
+        Row {
+            scope: Some(scope),
+            ..self
+        }
+    }
 }
 
 /// Runs all checkers on one history, event by event.
 pub struct Judge {
     state: State,
-    checkers: Vec<(CheckerInfo, Box<dyn Checker>)>,
+    checkers: Vec<(Row, Box<dyn Checker>)>,
     /// For each topic, the indexes of the checkers that receive its events.
     receivers: [Vec<usize>; Topic::ALL.len()],
     /// The events of each key, if reigns have keys.
@@ -122,19 +154,19 @@ impl Judge {
     /// Creates a judge with all checkers that apply to a history with this header.
     pub fn new(header: Header) -> Judge {
         let state = State::new(header);
-        let checkers = crate::checkers_of(&state.header);
+        let rows = crate::rows_of(&state.header, state.sources);
         Judge {
             keyed: state
-                .shape
-                .is_keyed()
+                .sources
+                .has_keys
                 .then(|| Box::new(KeyedHistory::new(&state.header))),
             derived_reigns: DerivedReigns::of(&state.header.plan).map(Box::new),
-            ..Judge::with(state, &checkers)
+            ..Judge::with(state, &rows)
         }
     }
 
-    pub(crate) fn with(state: State, checkers: &[CheckerInfo]) -> Judge {
-        let checkers: Vec<_> = checkers.iter().map(|info| (*info, (info.new)())).collect();
+    pub(crate) fn with(state: State, rows: &[Row]) -> Judge {
+        let checkers: Vec<_> = rows.iter().map(|row| (*row, (row.checker.new)())).collect();
         let receivers = |topic| {
             (0..checkers.len())
                 .filter(|n| checkers[*n].1.topics().contains(&topic))
@@ -191,10 +223,12 @@ impl Judge {
     /// Returns the violations found since the last call, each with the name of its checker.
     pub fn take_new_violations(&mut self) -> Vec<(&'static str, Anomaly)> {
         let mut found = Vec::new();
-        for (info, checker) in &mut self.checkers {
-            if let Some(findings) = checker.findings().filter(|_| !waits_for_keys(info, &self.state)) {
+        for (row, checker) in &mut self.checkers {
+            if !waits_for_keys(row, &self.state)
+                && let Some(findings) = checker.findings()
+            {
                 let new = findings.take_new_anomalies(&self.state);
-                found.extend(new.into_iter().map(|anomaly| (info.name, anomaly)));
+                found.extend(new.into_iter().map(|anomaly| (row.checker.name, anomaly)));
             }
         }
         found
@@ -205,9 +239,9 @@ impl Judge {
         let deferred = self
             .checkers
             .iter_mut()
-            .filter_map(|(info, checker)| match checker.findings() {
-                Some(_) if !waits_for_keys(info, &self.state) => None,
-                _ => Some(info.name),
+            .filter_map(|(row, checker)| match checker.findings() {
+                Some(_) if !waits_for_keys(row, &self.state) => None,
+                _ => Some(row.checker.name),
             });
         deferred.collect()
     }
@@ -216,20 +250,17 @@ impl Judge {
     pub fn finish(mut self) -> Vec<Verdict> {
         // Without any key, the verdicts about the hosts say what is missing.
         let keyed = self.keyed.take().filter(|keyed| !keyed.keys().is_empty());
-        if let (LeaderShape::Keys(leaders, jobs), None) = (self.state.shape, &keyed) {
-            self.state.shape = LeaderShape::Cluster(leaders, jobs);
-        }
+        self.state.sources.has_keys = keyed.is_some();
         self.state.key_elections = keyed.as_ref().map(|keyed| keyed.holders().elections());
-        let mut verdicts = self.finish_checkers();
-        let of_jobs = crate::JOB_CHECKERS
-            .iter()
-            .filter(|job| (job.applies)(&self.state.header));
-        let of_jobs = verdicts.split_off(verdicts.len() - of_jobs.count());
+        let mut of_rows = self.finish_checkers();
         if let Some(keyed) = keyed {
-            let checkers = self.checkers[..verdicts.len()].iter().map(|(info, _)| *info);
-            let checkers: Vec<_> = checkers.filter(|info| keys::scope(info.name).is_some()).collect();
-            keys::merge(&keyed, &self.state, &mut verdicts, |key| {
-                let mut judge = Judge::with(self.state.for_key(), &checkers);
+            let rows = self.checkers.iter().map(|(row, _)| *row);
+            let of_keys: Vec<_> = rows.clone().filter(|row| row.scope.is_some()).collect();
+            let scoped = rows
+                .zip(&mut of_rows)
+                .filter_map(|(row, verdict)| Some((row.scope?, verdict)));
+            keys::merge(&keyed, &self.state, scoped, |key| {
+                let mut judge = Judge::with(self.state.for_key(), &of_keys);
                 keyed.replay(key, &mut |event| judge.process_event(event));
                 judge.state.grants = self.state.grants.clone();
                 judge.state.writes = self.state.writes.clone();
@@ -237,7 +268,8 @@ impl Judge {
                 judge.finish_checkers()
             });
         }
-        of_jobs
+        let mut verdicts = Vec::new();
+        of_rows
             .into_iter()
             .for_each(|verdict| add_verdict(&mut verdicts, verdict));
         crate::overload::doubt_after_stall(&mut verdicts, &self.state);
@@ -252,8 +284,10 @@ impl Judge {
 
     fn finish_checkers(&mut self) -> Vec<Verdict> {
         let mut order: Vec<_> = self.checkers.iter_mut().enumerate().collect();
-        order.sort_by_key(|(_, (info, _))| {
-            let strength = STRONG_EVIDENCE.iter().position(|strong| strong.name() == info.name);
+        order.sort_by_key(|(_, (row, _))| {
+            let strength = STRONG_EVIDENCE
+                .iter()
+                .position(|strong| strong.name() == row.checker.name);
             strength.unwrap_or(STRONG_EVIDENCE.len())
         });
         let mut verdicts: Vec<_> = order
@@ -271,8 +305,8 @@ impl Judge {
     }
 }
 
-fn waits_for_keys(checker: &CheckerInfo, state: &State) -> bool {
-    state.shape.is_keyed() && keys::scope(checker.name).is_some()
+fn waits_for_keys(row: &Row, state: &State) -> bool {
+    state.sources.has_keys && row.scope.is_some()
 }
 
 /// Adds `new` to `verdicts`, and merges it with the verdict of the same name. A verdict without a summary has

@@ -30,14 +30,14 @@ impl CleanTakeover {
             (Body::Episode { number }, _) => {
                 // Jobs, clients, rows and writes can show harm of which the signal knows nothing.
                 let has_only_signal = plan.subject() == Subject::ObservedProgram
-                    && !state.shape.has_jobs()
+                    && state.sources.job.is_none()
                     && !plan.deploy.has_clients()
                     && plan.workload != Workload::Register
                     && plan.deploy.effects.is_none()
                     && plan.deploy.workload.is_none()
                     && plan.deploy.write_patterns().is_empty();
                 *self = CleanTakeover::default();
-                self.is_possible = plan.end_early.contains(number) && state.shape.is_single() && has_only_signal;
+                self.is_possible = plan.end_early.contains(number) && state.sources.has_one_leader() && has_only_signal;
             }
             (Body::Fault(_), Kind::Invoke) => {
                 self.old = self.old.or(leader);

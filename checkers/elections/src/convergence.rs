@@ -54,7 +54,7 @@ fn stints(state: &State) -> Vec<Stint> {
         to: last.time,
         act: [first, last],
     };
-    if !state.has_work {
+    if state.sources.work.is_none() {
         let reigns = state.beliefs.reigns().iter();
         return reigns
             .map(|reign| stint(reign.host, reign.first_evidence, reign.definitely_led_until()))
@@ -93,7 +93,7 @@ fn may_have_ended(span: &Stint, state: &State) -> bool {
     let had_reason =
         faults.any(|fault| fault.is_active_in(span.from, span.to) && fault.disables(span.host, &state.header.hosts));
     let is_unseen = (state.step_downs.is_missing || is_guessed) && had_reason;
-    !state.has_work && (is_unseen || state.step_downs.contradiction.is_some())
+    state.sources.work.is_none() && (is_unseen || state.step_downs.contradiction.is_some())
 }
 
 /// States that the members of `crowd` were rivals for too long, if they were.
@@ -106,7 +106,7 @@ fn rivalry(crowd: &Crowd<[Position; 2]>, state: &State) -> Option<Fact> {
     }
     let hosts = [first.host, second.host];
     let [a, b] = hosts;
-    let verb = if state.has_work { "worked" } else { "led" };
+    let verb = if state.sources.work.is_some() { "worked" } else { "led" };
     let is_endless = state.is_at_end(ended, notice_time(state));
     let until = if is_endless { ", until the end of the run" } else { "" };
     let mut faults = state.fault_log.faults().iter();

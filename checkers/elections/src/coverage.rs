@@ -22,7 +22,7 @@ use crate::witness::idle_clock_jump;
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::event::{FaultStep, RunPhase, TargetMatch};
 use splitbrain_core::fault::Target;
-use splitbrain_core::plan::Subject;
+use splitbrain_core::sources::Source;
 use splitbrain_core::verdict::SCHEDULING_DELAY;
 use splitbrain_core::writes::UnreadTraffic;
 use splitbrain_core::{Body, Event, FaultKind, Kind, Nanos, Verdict};
@@ -63,8 +63,8 @@ impl Coverage {
         let effective = state.fault_effects.effective_kinds();
         let names: Vec<&str> = effective.iter().map(|kind| kind.name()).collect();
         let elections = match &state.activity.jobs {
-            Some(jobs) if state.shape.is_turns() => count(jobs.starts.len() as u64, "turn", "turns"),
-            Some(jobs) if !state.shape.has_leaders() => {
+            Some(jobs) if state.sources.turn.is_some() => count(jobs.starts.len() as u64, "turn", "turns"),
+            Some(jobs) if state.sources.leader.is_none() => {
                 count(jobs.runs.len().max(jobs.rows.len()) as u64, "job", "jobs")
             }
             _ => count(elections(state) as u64, "election", "elections"),
@@ -117,7 +117,7 @@ impl Coverage {
             why.push("the history is incomplete: it ends before the end of the run".to_string());
         }
         // Acknowledged writes need not show an election. The checker `clients` asks for the writes themselves.
-        let shows_elections = state.shape.has_leaders() && state.header.plan.subject() != Subject::Database;
+        let shows_elections = state.sources.leader.is_some_and(|leader| leader != Source::Clients);
         if shows_elections && elections(state) == 0 {
             why.push("no leader was elected".to_string());
         }
@@ -130,8 +130,10 @@ impl Coverage {
                 "only {done} of {upgrades} upgrades took place before the time limit"
             ));
         }
-        why.extend(missing_election(state).filter(|_| shows_elections && !state.header.plan.awaits_takeover()));
-        why.extend(hidden_lock(state).filter(|_| shows_elections));
+        if shows_elections {
+            why.extend(missing_election(state));
+            why.extend(hidden_lock(state));
+        }
         if let Some((fault, what)) = self.pending.first_key_value() {
             why.push(format!("the history contains no outcome of fault {fault} ({what})"));
         }
@@ -144,7 +146,7 @@ impl Coverage {
 }
 
 fn elections(state: &State) -> usize {
-    let reigns = state.beliefs.reigns().len() * usize::from(state.shape.has_leaders());
+    let reigns = state.sources.leader.map_or(0, |_| state.beliefs.reigns().len());
     state.key_elections.map_or(reigns, |elections| elections as usize)
 }
 
@@ -168,7 +170,10 @@ fn hidden_lock(state: &State) -> Option<String> {
 /// Describes a fault that should have caused an election, but did not. An election is expected if a fault disabled the
 /// last leader of the run for longer than the promised failover time.
 fn missing_election(state: &State) -> Option<String> {
-    let bound = state.failover_bound().filter(|_| state.shape.is_single())?;
+    if !state.sources.has_one_leader() || state.header.plan.awaits_takeover() {
+        return None;
+    }
+    let bound = state.failover_bound()?;
     state.faults.leader_faults.iter().find_map(|(id, fault)| {
         let (from, to) = state.faults.periods.of(*id).untouched()?;
         let duration = to? - from;
@@ -195,7 +200,6 @@ impl Checker for Coverage {
 
     fn process_event(&mut self, event: &Event, state: &State) {
         self.rate.apply_event(event, &state.header.plan);
-
         self.upgrades += usize::from(matches!(
             event.completed_reconfiguration(),
             Some((_, Reconfiguration::Upgrade))
@@ -230,6 +234,7 @@ impl Checker for Coverage {
                 host,
                 how,
                 crash: false,
+                ..
             } if !state.expected_exits.contains(*host) => {
                 self.problem("a process ended unexpectedly", format!("{host}: {how}"));
             }

@@ -38,7 +38,7 @@ fn needless_end(reign: &ReignInterval, state: &State) -> Option<(Name, Position)
         .reigns()
         .iter()
         .filter(|new| new.first_evidence > reign.first_evidence);
-    let is_replaced = later.any(|new| new.host != reign.host || !crate::has_only_work(&state.header));
+    let is_replaced = later.any(|new| new.host != reign.host || state.sources.claim.is_some());
     (is_replaced && actions.iter().all(is_plain) && has_majority(state, reign.host, &actions))
         .then_some((reign.host, *end))
 }

@@ -28,8 +28,9 @@ use crate::state::{State, StrongEvidence};
 use crate::table;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::deploy::{Observe, WriterRun};
+use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::Position;
+use splitbrain_core::sources::Source;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Nanos, Severity, SmallMap, Verdict};
 use std::collections::BTreeSet;
 
@@ -227,8 +228,7 @@ fn replica(writer: &str, state: &State) -> Option<Name> {
 
 /// Returns the reason why the history may lack any number of reigns.
 fn uncountable_reigns(state: &State) -> Option<&'static str> {
-    let signal = state.header.plan.deploy.judged_signal();
-    let shortest = SHORT_REIGN + signal.and_then(|signal| signal.interval).unwrap_or_default() * 2;
+    let shortest = SHORT_REIGN + state.sources.interval * 2;
     let reigns = state.beliefs.reigns();
     let is_short = |reign: &&ReignInterval| {
         reign
@@ -239,7 +239,7 @@ fn uncountable_reigns(state: &State) -> Option<&'static str> {
     let are_most_short = reigns.iter().filter(is_short).count() * 2 >= reigns.len();
     match reigns {
         [] => Some("no election was seen"),
-        _ if signal.is_some_and(Observe::is_sampled) && are_most_short => {
+        _ if state.sources.claim == Some(Source::Status) && are_most_short => {
             Some("the reigns are too short for a sampled status: observe log lines instead")
         }
         _ => None,

@@ -183,7 +183,7 @@ impl Exclusion {
             let may_overlap = own != other && reigns[pair[0]].definitely_led_until() > reigns[pair[1]].first_evidence;
             if may_overlap && !self.reported.contains(&pair) {
                 let spans = pair.iter().filter_map(|index| Proof::span(*index, None, state));
-                for period in periods(crowds(spans.collect(), state.shape.holders())) {
+                for period in periods(crowds(spans.collect(), state.sources.holders)) {
                     self.reported.insert(pair);
                     self.early.add(self.describe(&period, state));
                 }
@@ -294,7 +294,7 @@ impl Checker for Exclusion {
             return state.no_evidence_verdict(CHECKER.name, Guarantee::Exclusion, why);
         }
         let reigns = count(spans.len() as u64, "reign", "reigns");
-        let holders = state.shape.holders();
+        let holders = state.sources.holders;
         let judge = |period: &Vec<Crowd<Proof>>| {
             let parts = period.iter().map(|crowd| part(crowd, state));
             self.describe(period, state).judge_parts(parts, state)

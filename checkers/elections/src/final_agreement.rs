@@ -37,11 +37,11 @@ impl Checker for FinalAgreement {
             return unknown("the run ended before the final phase");
         };
         match state.final_agreement() {
-            Agreement::Agreed(..) if state.shape.holders() > 1 => {
+            Agreement::Agreed(..) if state.sources.holders > 1 => {
                 let summary = format!(
                     "{} of at most {} hosts led at the end",
                     leaders(state),
-                    state.shape.holders()
+                    state.sources.holders
                 );
                 Verdict::new(CHECKER.name, summary, Vec::new())
             }

@@ -13,6 +13,7 @@ use crate::state::State;
 use splitbrain_analysis::election_locks::NEAR;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::sources::Source;
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Guarantee, Name, Nanos};
 
@@ -34,13 +35,11 @@ struct Gap {
 
 fn applies(state: &State) -> bool {
     let deploy = &state.header.plan.deploy;
-    let shape = state.plan_shape;
-    deploy
-        .judged_signal()
-        .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled())
+    let sources = state.plan_sources;
+    matches!(state.sources.claim, Some(Source::Elected | Source::Status))
         && deploy.failure_timeout.is_some()
-        && !shape.has_jobs()
-        && (!shape.is_keyed() || deploy.keys.is_some())
+        && sources.job.is_none()
+        && (!sources.has_keys || deploy.keys.is_some())
 }
 
 /// Returns the long gaps that no fault can have caused.

@@ -18,7 +18,7 @@ use splitbrain_core::{Anomaly, Guarantee, Nanos, Verdict};
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "jobs resume within the promised time whenever all faults are healed",
-    applies: |header| header.plan.shape().has_steady_jobs(),
+    applies: |_| true,
     new: || Box::new(AtEnd(|state| judge(state.jobs(), state))),
 };
 
@@ -40,7 +40,7 @@ fn fault_free_periods(state: &State, end: Nanos) -> Vec<(Nanos, Nanos)> {
 
 /// Returns the verdict of `progress` for a pool of workers. `found` are the periods in which no worker was busy.
 pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) -> Verdict {
-    let unit = state.shape.unit();
+    let unit = state.sources.unit();
     found.retain_mut(|found| {
         let (Some(last), next) = log.starts_around(found.from) else {
             return false;
@@ -69,7 +69,7 @@ pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) 
 
 /// Describes the lack of jobs from `from` to `to`. Returns an error if the jobs did not stop because of a fault.
 fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anomaly, String> {
-    let unit = state.shape.unit();
+    let unit = state.sources.unit();
     let bound = state.max_recovery_time().unwrap_or_default();
     let last = log.starts_around(from).0.unwrap_or(log.starts[0]);
     let stuck = stuck_lock::find(log, state).filter(|_| log.starts.last() == Some(&last));
@@ -108,7 +108,7 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
 }
 
 fn judge(log: &JobLog, state: &State) -> Verdict {
-    let unit = state.shape.unit();
+    let unit = state.sources.unit();
     let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::Recovery, why);
     let (Some(healed), Some(end)) = (
         state.phases.get(&RunPhase::Recovery),

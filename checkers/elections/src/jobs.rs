@@ -23,20 +23,21 @@ use crate::state::State;
 use crate::table::Kind;
 use splitbrain_analysis::activity::{JobLog, JobRun, Runs, missing_rows};
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::sources::{Cadence, Source};
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Verdict, name};
 use std::collections::BTreeSet;
 
 pub(crate) const ONCE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExactlyOnce.name(),
     about: "no job runs twice",
-    applies: |header| header.plan.shape().has_jobs(),
+    applies: |_| true,
     new: || Box::new(AtEnd(|state| once(state.jobs(), state))),
 };
 
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
     about: "no job runs on two hosts at the same time",
-    applies: |header| header.plan.shape().has_job_ends(),
+    applies: |_| true,
     new: || Box::new(AtEnd(|state| alone(state.jobs(), state))),
 };
 
@@ -105,7 +106,7 @@ fn repeated_runs<'a>(all: &'a Runs, state: &State) -> Vec<(&'a str, Anomaly)> {
             let note = "This does no harm if the write is idempotent: see `splitbrain man writes`.";
             found.explanation.push(note.into());
         }
-        if state.shape.has_job_rows() || (state.shape.has_job_writes() && !runs[0].is_write) {
+        if state.sources.has_job_rows || (state.sources.has_job_writes && !runs[0].is_write) {
             found.kind = Kind::SecondStart;
         } else if may_be_harmless(runs, state) {
             found.kind = Kind::Retry;
@@ -235,7 +236,9 @@ fn verdict(checker: &str, summary: String, mut found: Vec<(&str, Anomaly)>) -> V
 fn missed_ticks(log: &JobLog, state: &State) -> (Option<u64>, String) {
     let [from, end] = [RunPhase::Faults, RunPhase::Final].map(|phase| Some(state.phases.get(&phase)?.time));
     let (missed, place) = match log.starts.len() {
-        _ if state.shape.has_schedule() || state.header.plan.deploy.shape.is_some() => return (None, String::new()),
+        _ if state.sources.cadence == Cadence::Ticks || state.header.plan.deploy.shape.is_some() => {
+            return (None, String::new());
+        }
         ..2 => (
             missing_rows(log.rows.keys().map(String::as_str)),
             " between the first and the last row",
@@ -260,7 +263,7 @@ fn once(log: &JobLog, state: &State) -> Verdict {
     let sources = log
         .writes
         .values()
-        .chain(state.shape.starting_write().is_none().then_some(&log.runs));
+        .chain((state.sources.job != Some(Source::Write)).then_some(&log.runs));
     let of_rows = repeated_rows(log, state);
     let mut of_runs = Vec::new();
     // Only the strongest evidence of a repetition counts.
@@ -288,7 +291,7 @@ fn once(log: &JobLog, state: &State) -> Verdict {
              finished to the table observe, and let the group key name the tick"
         ));
     }
-    let (jobs, repeated) = match (state.shape.has_job_rows(), &log.scan) {
+    let (jobs, repeated) = match (state.sources.has_job_rows, &log.scan) {
         (true, None) => return unknown("the run ended before the effects were read"),
         (true, Some(Err(error))) => return unknown(&format!("failed to read the effects: {error}")),
         (true, _) if log.rows.is_empty() => return unknown("the command in [deploy.effects] printed no row"),
@@ -304,7 +307,7 @@ fn once(log: &JobLog, state: &State) -> Verdict {
         }
     };
     // Rows show what became of each write.
-    let writes = Some(&state.writes).filter(|_| !state.shape.has_job_rows());
+    let writes = Some(&state.writes).filter(|_| !state.sources.has_job_rows);
     let doubt = writes.and_then(|writes| writes.doubt_about_jobs(&state.header.plan, &state.fault_log));
     if let Some(why) = doubt.filter(|_| of_runs.is_empty()) {
         return unknown(&why);

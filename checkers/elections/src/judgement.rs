@@ -10,6 +10,7 @@ use crate::excuses::{self, Excuse, Part, Rule};
 use crate::facts::Fact;
 use crate::state::State;
 use crate::table::{Kind, Reach, TABLE, Weight};
+use splitbrain_core::sources::Source;
 use splitbrain_core::{Action, Anomaly, FaultKind, Guarantee, Holds, Nanos, Severity, promise};
 
 type Doubt = fn(&Fact, &State) -> bool;
@@ -30,13 +31,13 @@ const DOUBTS: [(&str, Doubt); 7] = [
         "Only writes show the leaders or the jobs that are missing, and the tap may have missed writes.",
         |fact, state| {
             matches!(fact.kind, Kind::Vacancy | Kind::QuietVacancy)
-                && (state.shape.follows_writes() || state.shape.starting_write().is_some())
+                && (state.sources.reign == Some(Source::Write) || state.sources.job == Some(Source::Write))
                 && state.writes.problem(&state.header, &state.fault_log).is_some()
         },
     ),
     (
         "Only writes show the leaders, and they stop during a fault. The leader may exist, and have no work.",
-        |fact, state| fact.guarantee == Guarantee::Progress && state.shape.has_only_writers(),
+        |fact, state| fact.guarantee == Guarantee::Progress && state.sources.leader == Some(Source::Write),
     ),
     (
         "Jobs are missing after a clock was ahead, but more have run since then than the earlier rhythm asks for. They \

@@ -14,7 +14,7 @@ use crate::lock_promises;
 use crate::state::State;
 use splitbrain_analysis::keys::KeyedHistory;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::shape::too_many_keys;
+use splitbrain_core::sources::too_many_keys;
 use splitbrain_core::verdict::Measurement;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Severity, Validity, Verdict};
 use std::collections::BTreeSet;
@@ -34,36 +34,15 @@ pub(crate) enum Scope {
     RequiredKeys,
 }
 
-/// Returns `None` for a checker that judges the run as a whole.
-pub(crate) fn scope(checker: &str) -> Option<Scope> {
-    use Guarantee::*;
-    match checker.parse() {
-        Ok(ExclusiveWork | Exclusion | LeaderPerEpoch | ReignPerEpoch | DurableEpochs) => Some(Scope::AnyKey),
-        Ok(EpochsPerObserver | EpochsInRealTime | TokenPerReign | TokensInRealTime) => Some(Scope::AnyKey),
-        Ok(OrderedEffects | StepDown) => Some(Scope::EveryKey),
-        Ok(Progress | Stability | Recovery | FinalAgreement) => Some(Scope::RequiredKeys),
-        _ if lock_promises::GUARANTEES
-            .iter()
-            .any(|guarantee| guarantee.name() == checker) =>
-        {
-            Some(Scope::AnyKey)
-        }
-        _ => (checker == "signals").then_some(Scope::EveryKey),
-    }
-}
-
-/// Replaces the verdicts of the checkers with a [`Scope`], which have judged whether hosts lead any key. `judge` must
-/// return the verdicts of these checkers for one key, in the same order.
-pub(crate) fn merge(
+/// Replaces `verdicts`, which have judged whether hosts lead any key. `judge` must return the verdicts of the same
+/// checkers for one key, in the same order.
+pub(crate) fn merge<'a>(
     history: &KeyedHistory,
     state: &State,
-    verdicts: &mut [Verdict],
+    verdicts: impl Iterator<Item = (Scope, &'a mut Verdict)>,
     judge: impl Fn(&str) -> Vec<Verdict>,
 ) {
-    let scoped = verdicts
-        .iter_mut()
-        .filter_map(|verdict| Some((scope(&verdict.checker)?, verdict)));
-    let mut tallies: Vec<_> = scoped
+    let mut tallies: Vec<_> = verdicts
         .map(|(scope, of_run)| (scope, of_run, Tally::default()))
         .collect();
     if history.has_too_many_keys() {
@@ -245,9 +224,8 @@ fn add_key_to_evidence(verdicts: &mut [Verdict], events: &[Position]) {
     for anomaly in verdicts.iter_mut().flat_map(|verdict| &mut verdict.anomalies) {
         let is_own = |index: &u64| events.binary_search_by_key(index, |event| event.index).is_ok();
         let earlier = events.partition_point(|event| event.time <= anomaly.to);
-        if let Some(event) = events
-            .get(earlier.saturating_sub(1))
-            .filter(|_| !anomaly.evidence.iter().any(is_own))
+        if let Some(event) = events.get(earlier.saturating_sub(1))
+            && !anomaly.evidence.iter().any(is_own)
         {
             anomaly.evidence.push(event.index);
             anomaly.evidence.sort_unstable();

@@ -16,7 +16,7 @@
 //!
 //! A checker states facts, and the modules `table` and `judgement` give them their severity.
 //!
-//! To add a checker, write a module with a [`CheckerInfo`] constant and add this constant to [`CHECKERS`].
+//! To add a checker, write a module with a [`CheckerInfo`] constant and give it a row in `ROWS`.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod acquittal;
@@ -108,124 +108,150 @@ pub fn judge<'a>(header: &Header, events: impl IntoIterator<Item = &'a Event>) -
     judge.finish()
 }
 
+use checker::{AtEnd, Row};
+use keys::Scope::{AnyKey, EveryKey, RequiredKeys};
 use splitbrain_core::plan::Workload;
+use splitbrain_core::sources::{Cadence, Source, Sources};
 use splitbrain_core::{Event, Verdict};
 use splitbrain_core::{Guarantee, Header, Holds, HostRole};
+use std::collections::BTreeSet;
 pub use step_faults::STEPS;
 pub use takeovers::{WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
 pub use unjudged::check_promises;
 
-/// All checkers, in the order in which their verdicts are reported.
-pub const CHECKERS: &[CheckerInfo] = &[
-    signals::CHECKER,
-    clients::CLIENTS,
-    coverage::CHECKER,
-    CheckerInfo {
-        name: invariants::NAME,
-        about: "the invariants of the plan hold before the first fault and after the recovery",
-        applies: |header| !header.plan.deploy.invariants.is_empty(),
-        new: || Box::new(checker::AtEnd(invariants::judge)),
-    },
-    work::CHECKER,
-    turns::PERIOD,
-    effects::CHECKER,
-    write_faults::LATE_WRITE,
-    write_faults::LOST_ANSWER,
-    step_faults::CHECKER,
-    witness::LOCKED_WORK,
-    witness::LOCK_OWNER,
-    witness::LOCK_EXPIRY,
-    witness::BOUNDED_EXPIRY,
-    witness::LOCK_CONTINUITY,
-    convergence::CHECKER,
-    quorum::CHECKER,
-    order::claims::LEADER_PER_EPOCH,
-    order::claims::EPOCHS_PER_OBSERVER,
-    order::claims::REIGN_PER_EPOCH,
-    order::claims::DURABLE_EPOCHS,
-    exclusion::CHECKER,
-    step_down::CHECKER,
-    leases::DURATION,
-    leases::KEY,
-    order::real_time::EPOCHS,
-    order::claims::TOKEN_PER_REIGN,
-    order::real_time::TOKENS,
-    storage::ORDER,
-    storage::DAMAGE,
-    storage::STONITH,
-    storage::LOCK_OUT,
-    order::data::UNIQUE_IDS,
-    order::data::RISING_IDS,
-    storage::EXACTLY_ONCE,
-    lock::CHECKER,
-    linearizable::CHECKER,
-    linearizable::WRITES,
-    order::data::APPLIED_AGREEMENT,
-    replicas::CHECKER,
-    revisions::REVISIONS,
-    revisions::WATCHES,
-    lost_writes::CHECKER,
-    clients::WRITTEN_VALUES,
-    clients::OUTAGE,
-    address::CHECKER,
-    isolated_writes::CHECKER,
-    progress::CHECKER,
-    stability::CHECKER,
-    restart::CHECKER,
-    recovery::CHECKER,
-    final_agreement::CHECKER,
-    highest_leads::CHECKER,
-    standbys::CHECKER,
-    fatal_lines::CHECKER,
-];
-
-/// Checkers of jobs, work, writes and takeovers. Each adds to the verdict of the checker with its name.
-const JOB_CHECKERS: &[CheckerInfo] = &[
-    jobs::ONCE,
-    jobs::ALONE,
-    turns::ALONE,
-    starts::CHECKER,
-    job_gaps::CHECKER,
-    ticks::CHECKER,
-    work_gaps::CHECKER,
-    write_order::CHECKER,
-    takeovers::CHECKER,
-    disruptions::CHECKER,
-    witness::UNCONFIRMED_LEADERS,
-];
-
-/// Returns `true` if a replica counts as a leader only because it works.
-fn has_only_work(header: &Header) -> bool {
-    let signal = header.plan.deploy.judged_signal();
-    signal.is_some_and(|signal| signal.elected.is_none() && !signal.is_sampled())
+/// The hosts show their own state. That a server acknowledges writes is no statement of the server.
+fn reports(has: Sources) -> bool {
+    has.leader != Some(Source::Clients)
 }
 
-/// Returns the checkers that judge a history with this header.
-fn checkers_of(header: &Header) -> Vec<CheckerInfo> {
-    use Guarantee::*;
-    let shape = header.plan.shape();
-    let fits_shape = |checker: &&CheckerInfo| match checker.name.parse() {
-        Ok(OrderedEffects) if shape.has_job_rows() => false,
-        Ok(Progress) if shape.has_steady_jobs() => true,
-        Ok(HighestLeads) => shape.is_single(),
-        Ok(LeaderPerEpoch | EpochsInRealTime) if shape.holders() > 1 => false,
-        // Such a reign is no claim, and lasts beyond the last write.
-        Ok(Exclusion | StepDown | FinalAgreement | Stability) if shape.follows_writes() => false,
-        // An answer waits for the next work line, which can belong to another key.
-        Ok(Exclusion | StepDown | FinalAgreement) if shape.is_keyed() && has_only_work(header) => false,
-        Ok(own) if own.family() != own => true,
-        Ok(_) => shape.has_leaders() || keys::scope(checker.name).is_none(),
-        Err(_) => true,
-    };
-    let has_clients = header.plan.deploy.has_clients();
-    let variant = |usual: &CheckerInfo| match has_clients {
-        true => clients::variant(*usual, header),
-        false => Some(*usual),
-    };
-    let all = CHECKERS.iter().filter(fits_shape).filter_map(variant);
-    all.chain(JOB_CHECKERS.iter().copied())
-        .filter(|checker| (checker.applies)(header))
-        .collect()
+fn leaders(has: Sources) -> bool {
+    has.leader.is_some() && reports(has)
+}
+
+/// Several holders share an epoch, and take the lock in any order.
+fn one_holder(has: Sources) -> bool {
+    leaders(has) && has.holders == 1
+}
+
+/// The observers say who leads. A reign that follows from writes lasts beyond the last write.
+fn answers(has: Sources) -> bool {
+    leaders(has) && has.leader != Some(Source::Write)
+}
+
+/// An answer confirms a reign. Without a claim, it waits for the next work line, which can belong to another key.
+fn confirmations(has: Sources) -> bool {
+    answers(has) && (has.claim.is_some() || !has.has_keys)
+}
+
+const INVARIANTS: CheckerInfo = CheckerInfo {
+    name: invariants::NAME,
+    about: "the invariants of the plan hold before the first fault and after the recovery",
+    applies: |header| !header.plan.deploy.invariants.is_empty(),
+    new: || Box::new(AtEnd(invariants::judge)),
+};
+
+/// A row applies if the run has its sources, and if the plan asks for its checker. The verdicts have this order.
+const ROWS: &[Row] = &[
+    Row::of(signals::CHECKER)
+        .needs(|has| has.claim != Some(Source::Protocol) && reports(has))
+        .per_key(EveryKey),
+    Row::of(clients::CLIENTS),
+    Row::of(coverage::CHECKER),
+    Row::of(INVARIANTS),
+    Row::of(work::CHECKER).needs(|has| has.work.is_some()).per_key(AnyKey),
+    Row::of(turns::PERIOD),
+    Row::of(effects::CHECKER)
+        .needs(|has| has.leader.is_some() && !has.has_job_rows)
+        .per_key(EveryKey),
+    Row::of(write_faults::LATE_WRITE),
+    Row::of(write_faults::LOST_ANSWER),
+    Row::of(step_faults::CHECKER),
+    Row::of(witness::LOCKED_WORK)
+        .needs(|has| has.work.is_some() && has.holders == 1)
+        .per_key(AnyKey),
+    Row::of(witness::LOCK_OWNER).per_key(AnyKey),
+    Row::of(witness::LOCK_EXPIRY).per_key(AnyKey),
+    Row::of(witness::BOUNDED_EXPIRY).per_key(AnyKey),
+    Row::of(witness::LOCK_CONTINUITY)
+        .needs(|has| has.holders == 1)
+        .per_key(AnyKey),
+    Row::of(convergence::CHECKER).needs(reports),
+    Row::of(quorum::CHECKER).needs(reports),
+    Row::of(order::claims::LEADER_PER_EPOCH)
+        .needs(one_holder)
+        .per_key(AnyKey),
+    Row::of(order::claims::EPOCHS_PER_OBSERVER)
+        .needs(leaders)
+        .per_key(AnyKey),
+    Row::of(order::claims::REIGN_PER_EPOCH).needs(leaders).per_key(AnyKey),
+    Row::of(order::claims::DURABLE_EPOCHS).needs(leaders).per_key(AnyKey),
+    Row::of(exclusion::CHECKER).needs(confirmations).per_key(AnyKey),
+    Row::of(clients::EXCLUSION).needs(|has| has.leader == Some(Source::Clients)),
+    Row::of(step_down::CHECKER).needs(confirmations).per_key(EveryKey),
+    Row::of(leases::DURATION).needs(reports),
+    Row::of(leases::KEY).needs(reports),
+    Row::of(order::real_time::EPOCHS).needs(one_holder).per_key(AnyKey),
+    Row::of(order::claims::TOKEN_PER_REIGN).needs(leaders).per_key(AnyKey),
+    Row::of(order::real_time::TOKENS).needs(leaders).per_key(AnyKey),
+    Row::of(storage::ORDER).needs(|has| has.has_one_leader()),
+    Row::of(storage::DAMAGE).needs(|has| has.has_one_leader()),
+    Row::of(storage::STONITH).needs(reports),
+    Row::of(storage::LOCK_OUT).needs(|has| has.has_one_leader()),
+    Row::of(order::data::UNIQUE_IDS),
+    Row::of(order::data::RISING_IDS),
+    Row::of(storage::EXACTLY_ONCE),
+    Row::of(lock::CHECKER),
+    Row::of(linearizable::CHECKER).needs(|has| !has.has_clients),
+    Row::of(clients::LINEARIZABLE),
+    Row::of(linearizable::WRITES).needs(|has| !has.has_clients),
+    Row::of(order::data::APPLIED_AGREEMENT).needs(reports),
+    Row::of(replicas::CHECKER).needs(|has| !has.has_clients),
+    Row::of(clients::REPLICAS),
+    Row::of(revisions::REVISIONS),
+    Row::of(revisions::WATCHES),
+    Row::of(lost_writes::CHECKER),
+    Row::of(clients::WRITTEN_VALUES),
+    Row::of(clients::OUTAGE),
+    Row::of(address::CHECKER),
+    Row::of(isolated_writes::CHECKER).needs(reports),
+    Row::of(progress::CHECKER)
+        .needs(|has| leaders(has) || has.cadence == Cadence::Steady)
+        .per_key(RequiredKeys),
+    Row::of(stability::CHECKER).needs(answers).per_key(RequiredKeys),
+    Row::of(restart::CHECKER),
+    Row::of(recovery::CHECKER).needs(leaders).per_key(RequiredKeys),
+    Row::of(clients::RECOVERY).needs(|has| has.leader == Some(Source::Clients)),
+    Row::of(final_agreement::CHECKER)
+        .needs(confirmations)
+        .per_key(RequiredKeys),
+    Row::of(highest_leads::CHECKER).needs(|has| has.has_one_leader() && reports(has)),
+    Row::of(standbys::CHECKER).needs(reports),
+    Row::of(fatal_lines::CHECKER),
+    Row::of(jobs::ONCE).needs(|has| has.job.is_some()),
+    Row::of(jobs::ALONE).needs(|has| has.has_job_ends),
+    Row::of(turns::ALONE).needs(|has| has.turn.is_some()),
+    Row::of(starts::CHECKER).needs(|has| has.cadence == Cadence::Once),
+    Row::of(job_gaps::CHECKER).needs(|has| has.cadence == Cadence::Steady),
+    Row::of(ticks::CHECKER).needs(|has| has.cadence == Cadence::Ticks),
+    Row::of(work_gaps::CHECKER).needs(|has| has.work.is_some()),
+    Row::of(write_order::CHECKER),
+    Row::of(takeovers::CHECKER),
+    Row::of(disruptions::CHECKER),
+    Row::of(witness::UNCONFIRMED_LEADERS).needs(|has| has.leader.is_some()),
+];
+
+/// Returns the rows that judge a history with this header, whose plan has these sources.
+fn rows_of(header: &Header, sources: Sources) -> Vec<Row> {
+    let applies = |row: &Row| (row.has_sources)(sources) && (row.checker.applies)(header);
+    ROWS.iter().copied().filter(applies).collect()
+}
+
+/// Returns one checker of each name, in the order in which their verdicts are reported.
+pub fn checkers() -> impl Iterator<Item = CheckerInfo> {
+    let mut names = BTreeSet::new();
+    ROWS.iter()
+        .map(|row| row.checker)
+        .filter(move |checker| names.insert(checker.name))
 }
 
 fn is_promised(header: &Header, guarantee: Guarantee) -> bool {
@@ -241,5 +267,5 @@ fn is_declared(header: &Header, guarantee: Guarantee) -> bool {
 fn writes_to_storage(header: &Header) -> bool {
     let storage = header.hosts.iter().any(|host| host.role == HostRole::Storage);
     let has_writes = header.plan.rate > 0.0 && header.plan.workload != Workload::Register;
-    storage && has_writes && header.plan.shape().is_single()
+    storage && has_writes
 }

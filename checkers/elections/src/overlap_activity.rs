@@ -8,6 +8,7 @@
 
 use crate::findings::count;
 use crate::state::State;
+use splitbrain_core::sources::Source;
 use splitbrain_core::verdict::OverlapActivity;
 use splitbrain_core::{Body, Event, Kind, Nanos};
 use std::collections::BTreeMap;
@@ -72,7 +73,7 @@ pub(crate) fn describe_writes(activity: OverlapActivity, old: &str, state: &Stat
     let writes = |n| count(n, "write", "writes");
     match (activity.accepted, activity.rejected) {
         // The history does not contain the writes of an observed program.
-        (0, 0) if state.header.plan.deploy.judged_signal().is_some() || state.shape.holders() > 1 => String::new(),
+        (0, 0) if state.sources.claim != Some(Source::Protocol) || state.sources.holders > 1 => String::new(),
         (0, 0) => format!("; no write of {old} was seen"),
         (0, n) => format!("; {old} sent {}, all rejected", writes(n)),
         (n, _) => format!("; {} of {old} took effect", writes(n)),

@@ -9,7 +9,7 @@ use splitbrain_core::{Anomaly, Guarantee, Severity, Verdict};
 pub(crate) fn doubt_after_stall(verdicts: &mut [Verdict], state: &State) {
     let stall = state.scheduling_delay;
     // Programs renew their leases after a third or a half of their time.
-    if stall * 2 <= state.header.failure_timeout() || !state.plan_shape.has_leaders() {
+    if stall * 2 <= state.header.failure_timeout() || state.sources.leader.is_none() {
         return;
     }
     for verdict in verdicts {

@@ -31,6 +31,7 @@ use splitbrain_analysis::keys::Holders;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::generator::PhaseExtender;
 use splitbrain_core::plan::Subject;
+use splitbrain_core::sources::Cadence;
 use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos};
 use std::collections::BTreeMap;
 
@@ -99,7 +100,7 @@ impl OpenAnomalies {
     /// Returns the number of workers that run side by side. A proof needs lines of one of them, and the rhythm is that
     /// of all.
     fn strands(&self) -> u64 {
-        (self.holders.declared_keys().take(MAX_KEYS).count().max(1) * self.state.shape.holders()) as u64
+        (self.holders.declared_keys().take(MAX_KEYS).count().max(1) * self.state.sources.holders) as u64
     }
 
     /// Returns the longest normal time between two lines of one worker.
@@ -108,7 +109,7 @@ impl OpenAnomalies {
     }
 
     fn lacks_lines(&self) -> bool {
-        self.state.has_work && self.lines_since_change < Rhythm::BEATS * self.strands()
+        self.state.sources.work.is_some() && self.lines_since_change < Rhythm::BEATS * self.strands()
     }
 
     /// The work of other keys would hide that of one which has stopped.
@@ -124,7 +125,7 @@ impl OpenAnomalies {
             return;
         };
         let key = match event.write() {
-            Some((_, write)) => self.state.shape.key_of(write),
+            Some((_, write)) => self.state.sources.key_of(write),
             None => event.without_key().map(|(key, _)| key),
         };
         let key = key.unwrap_or_default();
@@ -134,7 +135,7 @@ impl OpenAnomalies {
         self.lines += 1;
         self.lines_since_change += 1;
         let leads = self.holders.of(key).any(|(holder, _)| holder == host);
-        if leads && self.holders.of(key).count() <= self.state.shape.holders() {
+        if leads && self.holders.of(key).count() <= self.state.sources.holders {
             return;
         }
         if self
@@ -155,10 +156,15 @@ impl OpenAnomalies {
     }
 
     fn lacks_rhythm(&self, since: Nanos, now: Nanos) -> bool {
-        let State { header, shape, .. } = &self.state;
+        let State { header, sources, .. } = &self.state;
         let is_early = now < since + header.failure_timeout();
         let lacks_leader = |key| self.holders.of(key).next().is_none();
-        let jobs = self.state.activity.jobs.as_ref().filter(|_| shape.has_steady_jobs());
+        let jobs = self
+            .state
+            .activity
+            .jobs
+            .as_ref()
+            .filter(|_| sources.cadence == Cadence::Steady);
         let lacks_jobs = jobs.is_some_and(|jobs| {
             // The checker cannot judge jobs that are rarer than this.
             let patience = Nanos(self.state.max_recovery_time().unwrap_or_default().0 / 2);
@@ -178,7 +184,9 @@ impl OpenAnomalies {
             .map(|host| self.state.first_requests.get(&host));
         let (known, silent): (Vec<_>, Vec<_>) = requests.partition(Option::is_some);
         let is_early = |first: &Nanos| now < *first * 2 + self.state.header.failure_timeout();
-        !silent.is_empty() && !self.state.shape.is_once() && known.into_iter().flatten().min().is_some_and(is_early)
+        !silent.is_empty()
+            && self.state.sources.cadence != Cadence::Once
+            && known.into_iter().flatten().min().is_some_and(is_early)
     }
 
     fn has_stray_work(&self, now: Nanos) -> bool {
@@ -224,7 +232,7 @@ impl OpenAnomalies {
                 (has_just_ended || (fault.from - self.silence()..=fault.to).contains(last))
                     && self.state.impacts().path(fault, &[*host]).is_some()
             };
-            self.state.has_work
+            self.state.sources.work.is_some()
                 && now < fault.to + (fault.to - fault.from) + self.silence()
                 && self.state.writes.last.iter().any(is_interrupted)
         })
@@ -236,7 +244,7 @@ impl OpenAnomalies {
             .activity
             .jobs
             .as_ref()
-            .filter(|_| self.state.shape.has_job_ends())
+            .filter(|_| self.state.sources.has_job_ends)
         else {
             return false;
         };
@@ -248,7 +256,11 @@ impl OpenAnomalies {
 
     fn awaits_release(&self, now: Nanos) -> bool {
         let state = &self.state;
-        let jobs = state.activity.jobs.as_ref().filter(|_| state.shape.has_steady_jobs());
+        let jobs = state
+            .activity
+            .jobs
+            .as_ref()
+            .filter(|_| state.sources.cadence == Cadence::Steady);
         jobs.zip(state.max_recovery_time()).is_some_and(|(jobs, bound)| {
             let last = jobs.starts.last().map_or(Nanos::ZERO, |start| start.time);
             now < last + bound + ANSWER_TIME && stuck_lock::suspects(jobs, state).any(|grant| grant.from().time > last)
@@ -256,8 +268,9 @@ impl OpenAnomalies {
     }
 
     fn has_excused_effects(&self, now: Nanos) -> bool {
-        let State { header, shape, .. } = &self.state;
-        let is_blind = header.plan.deploy.effects.is_some() && !shape.has_job_rows() && !self.state.has_work;
+        let State { header, sources, .. } = &self.state;
+        let is_blind =
+            header.plan.deploy.effects.is_some() && !sources.has_job_rows && self.state.sources.work.is_none();
         is_blind && now < excuses::last_end_of_bounded(&self.state, Guarantee::OrderedEffects)
     }
 }

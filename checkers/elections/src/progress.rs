@@ -248,7 +248,7 @@ impl Checker for Progress {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        if let Some(jobs) = state.activity.jobs.as_ref().filter(|_| !state.shape.has_leaders()) {
+        if let Some(jobs) = state.activity.jobs.as_ref().filter(|_| state.sources.leader.is_none()) {
             return job_gaps::judge_progress(std::mem::take(&mut self.anomalies), jobs, state);
         }
         self.anomalies

@@ -56,7 +56,7 @@ fn in_minority(reign: &ReignInterval, (from, to): (Nanos, Nanos), state: &State)
     let led_before = |own: &ReignInterval| {
         own.host == host && own.first_evidence < elected && from < own.definitely_led_until().time + notice * 3
     };
-    let is_new = !crate::has_only_work(&state.header) || !state.beliefs.reigns().iter().any(led_before);
+    let is_new = state.sources.claim.is_some() || !state.beliefs.reigns().iter().any(led_before);
     if is_new && (from + lag..to).contains(&elected.time) {
         let title = format!("{host} became the leader without a majority");
         let began = format!("{lacks}, and began to lead at {:#}", elected.time);

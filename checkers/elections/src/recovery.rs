@@ -207,7 +207,7 @@ pub(crate) fn availability(state: &State) -> Vec<Measurement> {
     let outages = state.outages();
     let mut figures = Vec::new();
     // With several holders, the next election need not replace the previous leader.
-    if state.shape.leading_hosts() > 1 {
+    if state.sources.leading_hosts() > 1 {
         return figures;
     }
     if outages.faults_phase > Nanos::ZERO && !state.beliefs.reigns().is_empty() {

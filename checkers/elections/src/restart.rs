@@ -17,8 +17,9 @@ use crate::state::State;
 use crate::table::Kind;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::plan::Subject;
+use splitbrain_core::sources::Cadence;
 use splitbrain_core::{Action, Anomaly, Body, Event, FaultKind, Guarantee, Name, Nanos, Verdict};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Restart.name(),
@@ -29,11 +30,19 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 
 #[derive(Default)]
 struct Restart {
-    /// Crashes of each host, with the exit status and the last log lines.
-    crashes: BTreeMap<Name, Vec<(Position, String)>>,
+    crashes: BTreeMap<Name, Vec<Crash>>,
     /// Hosts that the healing of a clock fault has restarted, and the time until which others can crash because of it.
     healing: Option<(Vec<Name>, Nanos)>,
-    after_healing: BTreeSet<Position>,
+}
+
+struct Crash {
+    at: Position,
+    /// The exit status and the last log lines.
+    how: String,
+    /// Whether the status was 0.
+    is_success: bool,
+    /// Whether the restart that healed a clock fault can have caused it.
+    follows_healing: bool,
 }
 
 impl Checker for Restart {
@@ -49,31 +58,32 @@ impl Checker for Restart {
             Body::Fault(_) => self.healing = None,
             _ => {}
         }
-        if let Body::Exited { host, how, crash: true } = &event.body
-            && !state.expected_exits.contains(*host)
+        if let Body::Exited {
+            host,
+            ref how,
+            crash: true,
+            success,
+        } = event.body
+            && !state.expected_exits.contains(host)
             && !state.step_downs.is_exit_a_step_down
-            && (!state.shape.is_once() || state.fault_log.faults().iter().all(|fault| fault.id.is_none()))
+            && (state.sources.cadence != Cadence::Once
+                || state.fault_log.faults().iter().all(|fault| fault.id.is_none()))
         {
-            if self
-                .healing
-                .as_ref()
-                .is_some_and(|(hosts, until)| !hosts.contains(host) && event.time <= *until)
-            {
-                self.after_healing.insert(event.position());
-            }
-            self.crashes
-                .entry(*host)
-                .or_default()
-                .push((event.position(), how.clone()));
+            let mut healing = self.healing.iter();
+            self.crashes.entry(host).or_default().push(Crash {
+                at: event.position(),
+                how: how.clone(),
+                is_success: success,
+                follows_healing: healing.any(|(hosts, until)| !hosts.contains(&host) && event.time <= *until),
+            });
         }
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
         let mut uncounted = 0;
         self.crashes.retain(|host, crashes| {
-            let is_uncounted = |(at, _): &mut (Position, String)| self.after_healing.contains(at);
             if !state.abandoned.contains_key(host) {
-                uncounted += crashes.extract_if(.., is_uncounted).count() as u64;
+                uncounted += crashes.extract_if(.., |crash| crash.follows_healing).count() as u64;
             }
             !crashes.is_empty()
         });
@@ -110,11 +120,14 @@ fn last_error(how: &str) -> &str {
     lines.clone().find(names_error).or(lines.next()).unwrap_or(how)
 }
 
-fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomaly {
-    let (first, first_log) = &crashes[0];
-    let (last, last_log) = &crashes[crashes.len() - 1];
-    let mut story = vec![format!("A process on {host} crashed (#{}): {first_log}", first.index)];
-    let mut evidence = vec![*first, *last];
+fn describe(host: Name, crashes: &[Crash], state: &State) -> Anomaly {
+    let first = &crashes[0];
+    let last = &crashes[crashes.len() - 1];
+    let mut story = vec![format!(
+        "A process on {host} crashed (#{}): {}",
+        first.at.index, first.how
+    )];
+    let mut evidence = vec![first.at, last.at];
     let mut title = format!("{host} crashed {}", count(crashes.len() as u64, "time", "times"));
     let mut kind = Kind::Crash;
     if let (Some(abandoned), Some(healed)) = (state.abandoned.get(&host), state.phases.get(&RunPhase::Recovery))
@@ -132,14 +145,17 @@ fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomal
         .fault_log
         .faults()
         .iter()
-        .all(|fault| fault.id.is_none() || fault.from > first.time);
+        .all(|fault| fault.id.is_none() || fault.from > first.at.time);
     let is_program = state.header.plan.subject() == Subject::ObservedProgram;
-    match is_program && is_fault_free && first_log.contains("exit status 0") {
+    match is_program && is_fault_free && first.is_success {
         true => title = format!("{host} exited with 0: if the program is meant to end, set shape = \"once\""),
-        false => title += &format!(": {:.160}", last_error(last_log)),
+        false => title += &format!(": {:.160}", last_error(&last.how)),
     }
-    if last_log != first_log {
-        story.push(format!("The last crash was different (#{}): {last_log}", last.index));
+    if last.how != first.how {
+        story.push(format!(
+            "The last crash was different (#{}): {}",
+            last.at.index, last.how
+        ));
     }
     fact(Guarantee::Restart, title, story, &evidence, &[host])
         .of_kind(kind)

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: "signals",
     about: "the patterns and conditions of the plan match what an unmodified program shows",
-    applies: |header| header.plan.deploy.judged_signal().is_some(),
+    applies: |_| true,
     new: || Box::<Signals>::default(),
 };
 
@@ -65,8 +65,8 @@ impl Signals {
 
     fn problem(&self, observe: &Observe, state: &State) -> Option<String> {
         let unmatched = |key, pattern: &Option<String>| {
-            let pattern = pattern.as_ref().filter(|_| !self.matched.contains(&key))?;
-            Some(self.unmatched_line(key, key.name(), pattern, observe))
+            let pattern = pattern.as_ref()?;
+            (!self.matched.contains(&key)).then(|| self.unmatched_line(key, key.name(), pattern, observe))
         };
         if state.activity.jobs.as_ref().is_some_and(|jobs| jobs.starts.is_empty())
             && let Some(job) = &observe.job
@@ -104,11 +104,11 @@ impl Signals {
 
 /// Returns `true` if a host answered as the leader after another host was elected, and no work confirms this.
 fn has_overlap(state: &State) -> bool {
-    if state.shape.holders() > 1 {
+    if state.sources.holders > 1 {
         let reigns = state.beliefs.reigns();
         return (0..reigns.len()).any(|new| {
             let still_leads = |old: &&ReignInterval| old.definitely_led_until() > reigns[new].first_evidence;
-            reigns[..new].iter().filter(still_leads).count() >= state.shape.holders()
+            reigns[..new].iter().filter(still_leads).count() >= state.sources.holders
         });
     }
     state.beliefs.reigns().windows(2).any(|pair| {
@@ -179,8 +179,8 @@ impl Checker for Signals {
                 "no leader showed a step-down, and two replicas acted as leaders at once"
             }
             (Some(_), false) => "the program showed its leader; no leader logged a step-down",
-            _ if state.shape.is_turns() => "the program showed its turns",
-            _ if !state.shape.has_leaders() => "the program showed its jobs",
+            _ if state.sources.turn.is_some() => "the program showed its turns",
+            _ if state.sources.leader.is_none() => "the program showed its jobs",
             _ => "the program showed every signal of the plan",
         };
         let caveat = state.writes.caveats();

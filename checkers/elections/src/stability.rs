@@ -73,7 +73,7 @@ impl Checker for Stability {
         // The history of a key can have no event for long, also around the end of the time for a failover.
         if let Some(end) = state.faults.last_change.map(|healed| healed.time + bound)
             && (event.time - elapsed..event.time).contains(&end)
-            && state.plan_shape.is_keyed()
+            && state.plan_sources.has_keys
         {
             self.after_healing.duration += elapsed - (event.time - end);
             elapsed = event.time - end;

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "each replica gets through its start",
-    applies: |header| header.plan.shape().is_once(),
+    applies: |_| true,
     new: || Box::<Starts>::default(),
 };
 

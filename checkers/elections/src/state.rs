@@ -18,7 +18,7 @@ use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::failover::{LeaderHits, Outages};
 use splitbrain_core::promise::Holds;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::turns::InvariantCheck;
 use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{
@@ -48,16 +48,15 @@ pub(crate) struct StrongEvidence {
 pub(crate) struct State {
     /// The states of all keys share the header.
     pub header: Rc<Header>,
-    /// The shape of the history that is judged. That of one key is a cluster.
-    pub shape: LeaderShape,
-    /// The shape of the whole run.
-    pub plan_shape: LeaderShape,
+    /// The sources of the history that is judged. That of one key has no keys.
+    pub sources: Sources,
+    /// The sources of the whole run.
+    pub plan_sources: Sources,
     pub beliefs: Beliefs,
     holders: Holders,
     /// Number of the elections of all keys. It is known at the end of a history with keys.
     pub key_elections: Option<u64>,
     pub activity: Activity,
-    pub has_work: bool,
     /// Status that a host reported in the newest event, including whether the host believes that it leads. `None` if
     /// the newest event does not show what a host believes.
     pub belief_from_event: Option<Belief>,
@@ -88,7 +87,6 @@ pub(crate) struct State {
     pub writes: Rc<WriteLog>,
     /// Empty unless the plan has clients.
     pub clients: ClientLog,
-    has_clients: bool,
     pub step_downs: StepDownEvidence,
     pub strong_evidence: StrongEvidence,
     /// Maps each host to the index of its newest reign in `Beliefs::reigns`.
@@ -117,31 +115,31 @@ pub(crate) struct State {
 
 impl State {
     pub fn new(header: Header) -> State {
-        let shape = header.plan.shape();
-        State::of_shape(Rc::new(header), shape, shape)
+        let sources = Sources::of(&header.plan);
+        State::with_sources(Rc::new(header), sources, sources)
     }
 
     /// Returns the first state of one key of this run.
     pub fn for_key(&self) -> State {
-        State::of_shape(self.header.clone(), self.plan_shape.of_one_key(), self.plan_shape)
+        State::with_sources(self.header.clone(), self.plan_sources.of_one_key(), self.plan_sources)
     }
 
-    fn of_shape(shared: Rc<Header>, shape: LeaderShape, plan_shape: LeaderShape) -> State {
+    fn with_sources(shared: Rc<Header>, sources: Sources, plan_sources: Sources) -> State {
         let header = &*shared;
         let storage = header.hosts.iter().find(|host| host.role == HostRole::Storage);
         State {
             storage: storage.map(|host| host.name),
             header: shared.clone(),
-            shape,
-            plan_shape,
+            sources,
+            plan_sources,
             beliefs: Beliefs::default(),
-            holders: match shape.is_cluster() {
-                true => Holders::of_shape(shape, plan_shape, header.plan.subject()),
-                false => Holders::default(),
+            holders: match (plan_sources.has_keys, sources.has_keys) {
+                (false, _) if sources.leader.is_some() => Holders::new(&header.plan),
+                (true, false) => Holders::of_one_key(sources),
+                _ => Holders::default(),
             },
             key_elections: None,
-            activity: Activity::new(header, shape),
-            has_work: header.plan.deploy.has_work(),
+            activity: Activity::new(header, sources),
             belief_from_event: None,
             final_answers: LatestStatuses::default(),
             phases: BTreeMap::new(),
@@ -172,8 +170,7 @@ impl State {
             grants: Rc::default(),
             writes: Rc::default(),
             clients: ClientLog::default(),
-            has_clients: header.plan.deploy.has_clients(),
-            step_downs: StepDownEvidence::new(header),
+            step_downs: StepDownEvidence::new(header, sources),
             strong_evidence: StrongEvidence::default(),
             newest_reigns: SmallMap::default(),
             known_reigns: 0,
@@ -212,7 +209,7 @@ impl State {
     pub fn apply_event(&mut self, event: &Event) {
         self.last_position = Some(event.position());
         self.activity.apply_event(event, &self.fault_log);
-        if self.has_clients {
+        if self.sources.has_clients {
             self.clients.apply_event(event);
         }
         if matches!(
@@ -258,13 +255,13 @@ impl State {
         self.fault_log.apply_event(event, &self.faults.periods);
         self.fault_effects.apply_event(event);
         self.expected_exits.apply_event(event);
-        self.caught_steps.apply_event(event, self.shape);
+        self.caught_steps.apply_event(event, self.sources);
         Rc::make_mut(&mut self.grants).apply_event(event);
         let is_restart = matches!(event.body, Body::Started { incarnation: 2.., .. });
         if matches!(event.body, Body::Wrote(..) | Body::Requested { .. } | Body::Unread(..))
             || (is_restart && self.header.plan.placement().has_attached_containers())
         {
-            Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan, self.plan_shape);
+            Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan, self.plan_sources);
         }
         match &event.body {
             Body::Invariant(host, check) => self.invariants.push((at, *host, check.as_ref().clone())),
@@ -351,13 +348,13 @@ impl State {
 
     pub fn final_agreement(&self) -> Agreement {
         self.final_answers
-            .agreement_of_holders(self.observed_hosts(), self.shape.leading_hosts())
+            .agreement_of_holders(self.observed_hosts(), self.sources.leading_hosts())
     }
 
     /// Returns `true` if the leadership is a lock that is taken and released all the time, and needs no final holder.
     /// For the hosts of a run with keys, this holds whenever no key needs a leader.
     pub fn is_released_often(&self) -> bool {
-        self.shape.is_keyed() || self.holders.is_released_often("")
+        self.sources.has_keys || self.holders.is_released_often("")
     }
 
     pub fn promise_for(&self, guarantee: Guarantee) -> Option<&Promise> {
@@ -383,7 +380,7 @@ impl State {
         let work = &self.activity.work;
         let silence = match self.step_downs.is_missing {
             // The rhythm is that of all holders together.
-            true => MIN_SILENCE.max(work.rhythm.usual_gap().unwrap_or_default() * 3 * self.shape.holders() as u64),
+            true => MIN_SILENCE.max(work.rhythm.usual_gap().unwrap_or_default() * 3 * self.sources.holders as u64),
             false => Nanos::MAX,
         };
         // The first election of a host always shows.

@@ -145,7 +145,7 @@ fn duties(reigns: Vec<usize>, state: &State) -> Vec<Duty> {
             act: index,
         }
     };
-    let crowds = crowds(reigns.iter().copied().map(span).collect(), state.shape.holders());
+    let crowds = crowds(reigns.iter().copied().map(span).collect(), state.sources.holders);
     let of_crowds = crowds.iter().filter_map(|crowd| duty_in(crowd, state));
     let without_contact = reigns
         .into_iter()
@@ -184,7 +184,7 @@ impl Duty {
             && fault.kind == FaultKind::Pause
             && hosts.iter().any(|rival| fault.action.hosts().contains(rival))
             && !state.header.plan.deploy.signal_outlives_program();
-        let delays_any = state.shape.holders() > 1 && hosts.iter().any(|rival| delays(fault, *rival, state));
+        let delays_any = state.sources.holders > 1 && hosts.iter().any(|rival| delays(fault, *rival, state));
         fault.is_noticeable(&state.header) && (pauses_rival || delays_any || delays(fault, host, state))
     }
 }
@@ -196,7 +196,7 @@ impl Stretch<'_> {
         let host = hosts[0];
         let others = name::format_list(hosts[1..].iter().copied());
         let bound = limit(state) - TOLERANCE;
-        let holders = state.shape.holders();
+        let holders = state.sources.holders;
         let title = match duty.blame {
             _ if duty.rivals.is_empty() => {
                 format!("{host} did not step down within {bound} after it lost contact with the servers")
@@ -268,8 +268,7 @@ impl StepDown {
             !faults.iter().any(disturbs) && !self.stalls.iter().any(|stall| (from..=to).contains(stall))
         };
         let plan = &state.header.plan;
-        let interval = plan.deploy.judged_signal().and_then(|signal| signal.interval);
-        let usual_gap = TOLERANCE + plan.longest_gap() + interval.unwrap_or_default();
+        let usual_gap = TOLERANCE + plan.longest_gap() + state.sources.interval;
         let stretch = |answers: &[Answer]| {
             let [first, last] = [answers[0], answers[answers.len() - 1]];
             let duration = last.invoked.min(duty.to) - first.at.time;

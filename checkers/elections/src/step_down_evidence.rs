@@ -2,6 +2,7 @@
 use crate::active_faults::ActiveFaults;
 use splitbrain_core::belief::{Beliefs, ReignEndReason};
 use splitbrain_core::deploy::SignalKey;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos};
 use std::collections::BTreeSet;
 
@@ -26,12 +27,10 @@ pub(crate) struct StepDownEvidence {
 }
 
 impl StepDownEvidence {
-    pub fn new(header: &Header) -> StepDownEvidence {
+    pub fn new(header: &Header, sources: Sources) -> StepDownEvidence {
         let deploy = &header.plan.deploy;
         StepDownEvidence {
-            is_missing: deploy
-                .judged_signal()
-                .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled()),
+            is_missing: matches!(sources.claim, Some(Source::Elected | Source::Status)),
             contradiction: None,
             are_candidates_observed: deploy.candidate.observe.is_some(),
             ..StepDownEvidence::default()

@@ -20,6 +20,7 @@ use splitbrain_core::event::{FaultStep, Position};
 use splitbrain_core::failover::servers;
 use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT};
 use splitbrain_core::plan::Subject;
+use splitbrain_core::sources::Cadence;
 use splitbrain_core::{Action, Body, Event, FaultKind, Guarantee, HostRole, Kind, Link, Name, Nanos, Proof, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,7 +127,7 @@ impl Removal {
         let servers = self.lock_servers.as_ref().unwrap_or(&self.voters);
         let is_silent = |action| witness::has_lost_its_server(self.victim, action, self.began.time, state);
         (servers.iter().copied().all(is_lost) && (needs_servers || state.observed_hosts().all(is_lost)))
-            || (state.shape.has_leaders() && self.faults.values().any(is_silent))
+            || (state.sources.leader.is_some() && self.faults.values().any(is_silent))
     }
 
     /// A program that shuts down may keep its lock until it exits.
@@ -135,7 +136,7 @@ impl Removal {
             .faults
             .values()
             .any(|action| matches!(action, Action::Terminate { .. }));
-        let leads = match state.shape.is_keyed() {
+        let leads = match state.sources.has_keys {
             true => self
                 .keys
                 .iter()
@@ -143,7 +144,7 @@ impl Removal {
                 .any(|(host, _)| host == self.victim),
             false => state.beliefs.believes_it_leads(self.victim),
         };
-        state.shape.has_leaders() && !is_terminated && !leads
+        state.sources.leader.is_some() && !is_terminated && !leads
     }
 
     /// Two members have no majority without each other. Such a pair exists only to replace a member that has stopped.
@@ -171,10 +172,10 @@ impl Removal {
             .filter(|belief| belief.leadership_claim().is_some());
         let (host, key) = match (&event.body, claim) {
             (Body::KeyElected { host, key, .. }, _) => (*host, key.as_str()),
-            (body, _) if !state.shape.has_leaders() && state.shape.started_job(body).is_some() => {
+            (body, _) if state.sources.leader.is_none() && state.sources.started_job(body).is_some() => {
                 (body.host().expect("a host reports each job"), "")
             }
-            (_, Some(claim)) if state.shape.is_cluster() => (claim.host, ""),
+            (_, Some(claim)) if state.sources.leader.is_some() && !state.sources.has_keys => (claim.host, ""),
             _ => return,
         };
         if host != self.victim && !self.fellows.contains(&host) {
@@ -225,7 +226,7 @@ impl Removal {
     fn describe(&self, (standby, answer): (Name, Position), state: &State) -> Fact {
         let Removal { victim, began, .. } = *self;
         // A standby can have the role, and get no work.
-        let sees_only_work = state.shape.has_leaders() && crate::has_only_work(&state.header);
+        let sees_only_work = state.sources.leader.is_some() && state.sources.claim.is_none();
         let what = if sees_only_work { " the work" } else { "" };
         let title = format!("nobody took over{what} from {victim} within {}", bound(state));
         let mut story = vec![
@@ -236,7 +237,7 @@ impl Removal {
                 answer.index
             ),
         ];
-        let key = self.keys.first().filter(|_| state.shape.is_keyed());
+        let key = self.keys.first().filter(|_| state.sources.has_keys);
         story.extend(key.map(|key| format!("The key {key} had no successor.")));
         story.push("If the system must not fail over here, set await-takeover = false.".into());
         fact(Guarantee::Recovery, title, story, &[began, answer], &[victim]).of_kind(table::Kind::NoTakeover)
@@ -245,17 +246,19 @@ impl Removal {
 
 /// Returns the keys that need a successor if `victim` is removed.
 fn keys_of(victim: Name, holders: &Holders, state: &State) -> BTreeSet<String> {
-    if state.shape.is_keyed() {
-        let has_room = state.shape.holders().min(state.observed_hosts().count() - 1);
+    if state.sources.has_keys {
+        let has_room = state.sources.holders.min(state.observed_hosts().count() - 1);
         let is_own = |key: &&str| {
             let is_lasting = !holders.is_released_often(key) && holders.of(key).count() <= has_room;
             is_lasting && holders.of(key).any(|(host, _)| host == victim)
         };
         return holders.required_keys().filter(is_own).map(String::from).collect();
     }
-    let leads = match state.shape.has_leaders() {
+    let leads = match state.sources.leader.is_some() {
         true => state.beliefs.believes_it_leads(victim),
-        false => state.shape.has_steady_jobs() && holders.last_worker(state.observed_hosts()) == Some(victim),
+        false => {
+            state.sources.cadence == Cadence::Steady && holders.last_worker(state.observed_hosts()) == Some(victim)
+        }
     };
     leads.then(String::new).into_iter().collect()
 }
@@ -302,7 +305,7 @@ impl Takeovers {
                 continue;
             }
             let keys = keys_of(victim, holders, state);
-            let is_semaphore = state.shape.holders() > 1 && !state.shape.is_keyed();
+            let is_semaphore = state.sources.holders > 1 && !state.sources.has_keys;
             let has_data = state.header.plan.deploy.has_clients() && step.action.cut_links().is_none();
             let is_stale = |host: &Name| has_data && state.faults.are_separated(victim, *host);
             let leaders = state.beliefs.leaders().iter().copied();
@@ -358,7 +361,7 @@ impl Checker for Takeovers {
             // One host takes only one permit of a semaphore.
             removal
                 .fellows
-                .extend(successor.filter(|_| state.shape.holders() > 1 && !state.shape.is_keyed()));
+                .extend(successor.filter(|_| state.sources.holders > 1 && !state.sources.has_keys));
             removal.note_successor(event, state);
             successor = successor.or(event.body.host().filter(|_| removal.keys.is_empty()));
             match (&event.body, event.kind) {
@@ -378,7 +381,7 @@ impl Checker for Takeovers {
     fn finish(&mut self, state: &State) -> Verdict {
         // Only the whole run shows whether its keys are the locks of single jobs.
         let required: BTreeSet<_> = self.holders.iter().flat_map(Holders::required_keys).collect();
-        let counts = |key: &String| !state.shape.is_keyed() || required.contains(key.as_str());
+        let counts = |key: &String| !state.sources.has_keys || required.contains(key.as_str());
         let missed = self.missed.drain(..).filter(|(keys, _)| keys.iter().any(counts));
         let found: Vec<_> = missed.map(|(_, found)| found.judge(state)).collect();
         let counts = [

@@ -17,7 +17,7 @@ use splitbrain_core::{FaultKind, Guarantee, Verdict};
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "each tick of the schedule gets a job",
-    applies: |header| header.plan.shape().has_schedule(),
+    applies: |_| true,
     new: || Box::new(AtEnd(|state| judge(state.jobs(), state))),
 };
 

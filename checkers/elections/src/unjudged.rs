@@ -1,4 +1,5 @@
 //! Finds the promises of a plan that no checker of the run can judge. Such a promise could never fail.
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Guarantee, Header, Holds};
 
 /// Returns an error if `[deploy.promises]` has a promise that no built-in checker can judge in a run with this header.
@@ -6,6 +7,7 @@ use splitbrain_core::{Guarantee, Header, Holds};
 /// # Errors
 /// The message names the promise, and what its checker needs.
 pub fn check_promises(header: &Header) -> Result<(), String> {
+    let rows = crate::rows_of(header, Sources::of(&header.plan));
     let promised = header
         .plan
         .deploy
@@ -20,9 +22,7 @@ pub fn check_promises(header: &Header) -> Result<(), String> {
                 guarantee.name()
             ));
         }
-        let has_checker = crate::checkers_of(header)
-            .iter()
-            .any(|checker| checker.name == guarantee.name());
+        let has_checker = rows.iter().any(|row| row.checker.name == guarantee.name());
         if !has_checker || !has_evidence(guarantee, header) {
             return Err(format!(
                 "no checker of this run can judge the promise {}, which needs {}: add this, or remove the promise \

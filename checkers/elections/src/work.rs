@@ -25,13 +25,14 @@ use crate::story::{sentence, tell};
 use splitbrain_analysis::activity::{Line, Shift};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
+use splitbrain_core::sources::Source;
 use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos, Severity, Verdict, name};
 use std::collections::BTreeSet;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
     about: "no two replicas do the work of a leader at the same time",
-    applies: |header| header.plan.deploy.has_work(),
+    applies: |_| true,
     new: || Box::<Work>::default(),
 };
 
@@ -221,17 +222,17 @@ impl<'a> Overlap<'a> {
             ),
             false => format!("{names} {all} did the work '{pattern}' {time}"),
         };
-        if state.shape.holders() > 1 {
-            title += &format!(", although only {} may", state.shape.holders());
+        if state.sources.holders > 1 {
+            title += &format!(", although only {} may", state.sources.holders);
         }
         let (from, to) = self.interval();
         let mut found = tell(Guarantee::ExclusiveWork, title, lines.chain(step_down)).lasting(from, to);
-        let alternation = match state.shape.follows_writes() {
+        let alternation = match state.sources.reign == Some(Source::Write) {
             true => format!("{names} wrote alternately."),
             false => format!("{names} worked alternately, and {none} was elected between its own two {units}."),
         };
         found.explanation.insert(0, alternation);
-        if crate::has_only_work(&state.header) && !state.is_disturbed(&hosts, Nanos::ZERO, from) {
+        if state.sources.claim.is_none() && !state.is_disturbed(&hosts, Nanos::ZERO, from) {
             let hint = "If any replica may work, but one at a time, set shape = \"turns\": see `splitbrain man turns`.";
             found.explanation.push(hint.into());
         }
@@ -263,12 +264,7 @@ impl Checker for Work {
 
     fn finish(&mut self, state: &State) -> Verdict {
         let (written, logged): (Vec<_>, Vec<_>) = state.shifts().into_iter().partition(|shift| shift.lines[0].is_write);
-        let has_lines = state
-            .header
-            .plan
-            .deploy
-            .judged_signal()
-            .is_some_and(|signal| signal.work.is_some());
+        let has_lines = state.sources.work == Some(Source::Line);
         let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::ExclusiveWork, why);
         match state.activity.work.longest_ordered_sequence() {
             n if n <= PROOF && !has_lines => {
@@ -294,7 +290,7 @@ impl Checker for Work {
         let mut anomalies = Vec::new();
         for overlap in [written, logged]
             .iter()
-            .flat_map(|work| overlaps(work, state.shape.holders()))
+            .flat_map(|work| overlaps(work, state.sources.holders))
         {
             let found = overlap.describe(state);
             let duration = overlap.duration(state);
@@ -313,8 +309,8 @@ impl Checker for Work {
             anomalies.push(found);
         }
         let summary = match anomalies.len() as u64 {
-            0 if state.shape.holders() > 1 => {
-                format!("at most {} replicas worked at the same time", state.shape.holders())
+            0 if state.sources.holders > 1 => {
+                format!("at most {} replicas worked at the same time", state.sources.holders)
             }
             0 => "no two replicas worked at the same time".to_string(),
             n if lasting > 0.0 => format!(

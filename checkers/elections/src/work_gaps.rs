@@ -13,7 +13,7 @@ use splitbrain_core::{Guarantee, HostSpec, Name, Verdict};
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "the work resumes within the promised time after all faults are healed",
-    applies: |header| header.plan.deploy.has_work(),
+    applies: |_| true,
     new: || Box::new(AtEnd(judge)),
 };
 

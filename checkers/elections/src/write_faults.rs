@@ -188,7 +188,7 @@ impl Checker for WriteFaults {
     }
 
     fn process_event(&mut self, event: &Event, state: &State) {
-        self.log.apply_event(event, state.shape);
+        self.log.apply_event(event, state.sources);
         match &event.body {
             Body::Wrote(host, write) if write.outcome == WriteOutcome::Fail => {
                 self.since_refusal.insert((*host, write.pattern), 0);

@@ -3,7 +3,7 @@ use crate::figures::count;
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::unread::UnreadConnections;
 use splitbrain_core::deploy::has_group;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::steps::Disturbance;
 use splitbrain_core::writes::{UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
 use splitbrain_core::{Body, Event, FaultKind, Guarantee, Header, Name, Nanos, Plan};
@@ -90,10 +90,10 @@ fn describe((host, traffic): &(Name, UnreadTraffic)) -> String {
 }
 
 impl WriteLog {
-    pub fn apply_event(&mut self, event: &Event, plan: &Plan, shape: LeaderShape) {
+    pub fn apply_event(&mut self, event: &Event, plan: &Plan, sources: Sources) {
         self.connections.apply_event(event);
         match &event.body {
-            Body::Wrote(host, write) => self.add(*host, write, event.time, plan, shape),
+            Body::Wrote(host, write) => self.add(*host, write, event.time, plan, sources),
             Body::Requested { kind, .. } => _ = self.kinds.insert(kind.clone()),
             // A tap that only reads the steps misses no write.
             Body::Unread(host, traffic) if !plan.deploy.write_patterns().is_empty() => {
@@ -119,7 +119,7 @@ impl WriteLog {
         }
     }
 
-    fn add(&mut self, host: Name, write: &WriteEvent, time: Nanos, plan: &Plan, shape: LeaderShape) {
+    fn add(&mut self, host: Name, write: &WriteEvent, time: Nanos, plan: &Plan, sources: Sources) {
         self.last.insert(host, time);
         self.receivers.extend(write.to);
         let is_unjudged = write.outcome == WriteOutcome::Info;
@@ -149,9 +149,9 @@ impl WriteLog {
         matches.groups.extend(write.key.as_ref().map(|_| "key"));
         matches.groups.extend(write.job.as_ref().map(|_| "job"));
         matches.groups.extend(write.token.map(|_| "token"));
-        if shape.has_only_writers()
+        if sources.leader == Some(Source::Write)
             && write.is_work()
-            && let Some(key) = shape.key_of(write)
+            && let Some(key) = sources.key_of(write)
             && let Some(last) = self.last_work.insert((host, key.to_string()), write.sent)
             && write.sent > last + *self.idle.get_or_insert_with(|| plan.write_idle())
         {

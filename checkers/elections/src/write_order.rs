@@ -16,6 +16,7 @@ use crate::state::State;
 use crate::story::{sentence, tell};
 use crate::table::Kind;
 use splitbrain_core::event::Position;
+use splitbrain_core::sources::Source;
 use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Token, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,7 +89,7 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
         };
         let new = elected(before.host, after.at.time + SIGNAL_LAG).filter(|at| *at <= write.at.time);
         // Without another signal, the late write itself begins a reign.
-        let old = match state.shape.follows_writes() {
+        let old = match state.sources.reign == Some(Source::Write) {
             true => new.and_then(|new| elected(write.host, new)),
             false => elected(write.host, write.at.time + SIGNAL_LAG),
         };
@@ -143,7 +144,7 @@ impl Checker for WriteOrder {
         let mut decreases = 0;
         for ((key, ..), writes) in &mut self.accepted {
             writes.sort_by_key(|write| write.ended);
-            let led = key.as_deref().filter(|_| state.shape.is_keyed()).unwrap_or_default();
+            let led = key.as_deref().filter(|_| state.sources.has_keys).unwrap_or_default();
             let elections = self.elections.get(led).map(Vec::as_slice).unwrap_or_default();
             let order = token_order(writes);
             decreases += order.conflicts.iter().filter(|conflict| conflict.is_fall()).count() as u64;

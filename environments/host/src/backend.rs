@@ -106,6 +106,8 @@ pub struct ProcessExit {
     /// Description of the exit, for example `exit status 1`, `signal 11 (SIGSEGV)` or
     /// `lost the connection to the host: the agent sent no message for 5s`.
     pub exit_reason: String,
+    /// Whether the process has exited with the status 0.
+    pub is_success: bool,
     /// Whether the exit is only assumed, because the connection to the host was lost. The process may still be running.
     pub is_host_lost: bool,
 }

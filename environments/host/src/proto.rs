@@ -194,6 +194,9 @@ pub enum FromHost {
         incarnation: u32,
         /// Description of the exit, for example `exit status 1` or `signal 11 (SIGSEGV)`.
         how: String,
+        /// Whether the process has exited with the status 0.
+        #[serde(default)]
+        is_success: bool,
     },
 }
 

@@ -488,6 +488,7 @@ pub(super) fn report_exits(shared: &Arc<SharedWorldState>, endings: &Receiver<Pr
                     host: exit.host,
                     how,
                     crash,
+                    success: exit.is_success,
                 },
             );
         };

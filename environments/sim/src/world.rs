@@ -359,7 +359,15 @@ impl SimWorld {
 
     /// Tells the runner that the process of `host` has exited by itself.
     pub(crate) fn report_crash(&mut self, host: Name, how: String) {
-        self.report(host, WorldEvent::Exited { host, how, crash: true });
+        self.report(
+            host,
+            WorldEvent::Exited {
+                host,
+                how,
+                crash: true,
+                success: false,
+            },
+        );
     }
 
     /// Sends an event from a host to the runner. The event arrives after all earlier events of the same host.

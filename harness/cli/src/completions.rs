@@ -55,10 +55,7 @@ fn values(id: &str, systems: &[Manifest]) -> BTreeSet<&'static str> {
         "storage" => Storage::ALL.map(Storage::name).into(),
         "stonith" => FencingDevice::ALL.map(FencingDevice::name).into(),
         "model" => ModelKind::ALL.iter().map(|model| model.name()).collect(),
-        "checker" => splitbrain_elections::CHECKERS
-            .iter()
-            .map(|checker| checker.name)
-            .collect(),
+        "checker" => splitbrain_elections::checkers().map(|checker| checker.name).collect(),
         _ => BTreeSet::new(),
     }
 }

@@ -71,10 +71,7 @@ fn entries(kind: ListTopic) -> Vec<(String, &'static str)> {
     let entries = match kind {
         ListTopic::Workloads => Workload::ALL.map(|w| (w.name(), w.describe())).to_vec(),
         ListTopic::Faults => FaultKind::ALL.into_iter().map(|k| (k.name(), k.describe())).collect(),
-        ListTopic::Checkers => splitbrain_elections::CHECKERS
-            .iter()
-            .map(|c| (c.name, c.about))
-            .collect(),
+        ListTopic::Checkers => splitbrain_elections::checkers().map(|c| (c.name, c.about)).collect(),
         ListTopic::Models => ModelKind::ALL
             .iter()
             .map(|kind| (kind.name(), kind.description()))

@@ -3,6 +3,7 @@ use crate::args::store::SingleRunArgs;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::escape::show_hidden_chars;
 use splitbrain_core::event::{Kind, RunPhase};
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Action, Body, Environment, Event, FaultKind, Nanos, Plan};
 use splitbrain_runner::DerivedReigns;
 use std::collections::BTreeMap;
@@ -63,7 +64,7 @@ impl RunProgress {
             printed_at: Instant::now(),
             phase: RunPhase::Setup,
             limit: plan.time_limit,
-            jobs: (!plan.shape().has_leaders()).then_some(0),
+            jobs: Sources::of(plan).leader.is_none().then_some(0),
             beliefs: Beliefs::default(),
             derived_reigns: DerivedReigns::of(plan),
             open_faults: BTreeMap::new(),

@@ -357,13 +357,9 @@ impl Deploy {
         self.judged_signal().map(Observe::write_patterns).unwrap_or_default()
     }
 
-    /// Returns `true` if lines or writes show the work of a leader.
-    pub fn has_work(&self) -> bool {
-        if self.shape.is_some() {
-            return false;
-        }
-        let signal = self.judged_signal();
-        signal.is_some_and(|signal| signal.work.is_some() || signal.work_patterns().next().is_some())
+    /// Returns `true` in a discovery run of `init`, which samples what the program shows.
+    pub fn is_discovery(&self) -> bool {
+        self.judged_signal().is_some_and(|signal| signal.survey)
     }
 
     /// Returns the key `grace`, or else the default grace period of a pod.

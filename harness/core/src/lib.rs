@@ -17,8 +17,8 @@
 //! - [`script`] describes the individually scheduled faults of a plan, and the events that can trigger a fault.
 //! - [`verdict`] defines the results of checkers, with their evidence.
 //! - [`world`] and [`generator`] define how the runner calls the environment, the workload and the nemesis.
-//! - [`deploy`] describes the program of a user, and [`shape`] what leads in it. [`witness`], [`writes`], [`steps`],
-//!   [`turns`], [`calendar`] and [`clients`] have the keys and the records of one kind of evidence each.
+//! - [`deploy`] describes the program of a user, and [`sources`] what a run sees of it. [`witness`], [`writes`],
+//!   [`steps`], [`turns`], [`calendar`] and [`clients`] have the keys and the records of one kind of evidence each.
 //! - [`seed`] creates independent random number generators from one seed.
 //!
 //! The crate is pure: it reads no clock, opens no file and starts no thread.
@@ -66,8 +66,8 @@ pub mod schema;
 pub mod script;
 pub mod secrets;
 pub mod seed;
-pub mod shape;
 mod small_map;
+pub mod sources;
 pub mod speed;
 pub mod steps;
 pub mod system;

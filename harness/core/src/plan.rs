@@ -43,7 +43,6 @@ use crate::machines::Machine;
 use crate::named::named_enum;
 use crate::point::Call;
 use crate::script::{Condition, ScheduledFault, Trigger};
-use crate::shape::LeaderShape;
 use crate::speed::Speed;
 use crate::time::Nanos;
 use serde_json::Value;
@@ -61,11 +60,6 @@ impl Plan {
     pub fn set_deploy(&mut self, deploy: Deploy) {
         self.deploy = deploy;
         self.deploy.observe_job_rows();
-    }
-
-    /// Returns what leads, and how many hosts may lead it.
-    pub fn shape(&self) -> LeaderShape {
-        LeaderShape::of(&self.deploy)
     }
 
     /// Returns the plan as JSON. With `serde_json::to_value`, each crate would compile the encoder again.

@@ -64,6 +64,8 @@ pub enum WorldEvent {
         how: String,
         /// `true` if a process of the tested system crashed. `false` if a helper process ended or the host was lost.
         crash: bool,
+        /// `true` if the process exited with the status 0.
+        success: bool,
     },
     /// A host sent a line that is not valid in the candidate protocol.
     InvalidLine {

@@ -94,9 +94,9 @@ impl<'a> AccountBuilder<'a> {
     }
 
     fn of_events(run: &'a Run<'a>, events: &'a [Event], timeline: &'a Timeline, logs: &'a Logs) -> AccountBuilder<'a> {
-        let shape = run.header.plan.shape();
-        let has_leaders = shape.has_leaders();
-        let follows_writes = shape.follows_writes();
+        let sources = run.sources();
+        let has_leaders = sources.leader.is_some();
+        let follows_writes = sources.reign == Some(splitbrain_core::sources::Source::Write);
         let begins_reign = |event: &Event| {
             let mut lanes = timeline
                 .host_timelines

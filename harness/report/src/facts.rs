@@ -2,9 +2,11 @@
 use crate::Run;
 use crate::keys::Keys;
 use crate::timeline::Timeline;
+use splitbrain_core::sources::Sources;
 
 /// The timeline of a run, and the reigns of its keys. The first report of a run computes them: see `Run::facts`.
 pub struct Facts {
+    pub(crate) sources: Sources,
     /// With keys, it shows whether a host leads any key, and has the failovers of all keys.
     pub(crate) timeline: Timeline,
     pub(crate) keys: Keys,
@@ -12,20 +14,24 @@ pub struct Facts {
 
 impl Facts {
     pub(crate) fn of(run: &Run) -> Facts {
-        let shape = run.header.plan.shape();
+        let sources = Sources::of(&run.header.plan);
         let mut timeline = Timeline::of(run.header, run.events);
         let mut keys = Keys::default();
-        if shape.is_keyed() {
+        if sources.has_keys {
             (keys, timeline.outages) = Keys::of(run);
         }
         // With several holders, the next election need not replace the previous leader.
-        if !shape.has_leaders() || shape.holders() > 1 {
+        if sources.leader.is_none() || sources.holders > 1 {
             timeline.outages.failovers.clear();
             timeline.outages.unmeasured = 0;
         }
-        if !shape.has_leaders() {
+        if sources.leader.is_none() {
             timeline.host_timelines.iter_mut().for_each(|lane| lane.reigns.clear());
         }
-        Facts { timeline, keys }
+        Facts {
+            sources,
+            timeline,
+            keys,
+        }
     }
 }

@@ -3,7 +3,7 @@ use crate::Run;
 use crate::text::{format_duration, truncate_text};
 use splitbrain_analysis::activity::Activity;
 use splitbrain_analysis::fault_log::FaultLog;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::{Event, Guarantee, Name, Nanos};
 use std::cmp::Reverse;
 
@@ -20,9 +20,9 @@ pub(crate) struct JobStart<'a> {
 }
 
 /// Returns the start of each job.
-pub(crate) fn starts(events: &[Event], shape: LeaderShape) -> impl Iterator<Item = JobStart<'_>> {
+pub(crate) fn starts(events: &[Event], sources: Sources) -> impl Iterator<Item = JobStart<'_>> {
     events.iter().filter_map(move |event| {
-        let job = shape.started_job(&event.body)?;
+        let job = sources.started_job(&event.body)?;
         Some(JobStart {
             time: event.time,
             host: event.body.host()?,
@@ -33,14 +33,14 @@ pub(crate) fn starts(events: &[Event], shape: LeaderShape) -> impl Iterator<Item
 
 /// Returns the numbers of jobs, repetitions and missed ticks as a sentence, or `None` for a run without jobs.
 pub(crate) fn summary<'a>(run: &Run<'a>) -> Option<&'a str> {
-    let mut verdicts = run.header.plan.shape().has_jobs().then_some(run.verdicts)?.iter();
+    let mut verdicts = run.sources().job.is_some().then_some(run.verdicts)?.iter();
     let once = verdicts.find(|verdict| verdict.checker == Guarantee::ExactlyOnce.name())?;
     (!once.measurements.is_empty()).then_some(&once.summary)
 }
 
 /// Returns one row for each fault.
 pub(crate) fn gaps(run: &Run) -> Vec<[String; 2]> {
-    if !run.header.plan.shape().has_steady_jobs() {
+    if run.sources().cadence != Cadence::Steady {
         return Vec::new();
     }
     let log = FaultLog::from_events(run.events);

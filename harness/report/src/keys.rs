@@ -11,8 +11,8 @@ use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::failover::Outages;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Anomaly, Event};
-use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,15 +53,11 @@ pub(crate) fn key_of(run: &Run, anomaly: &Anomaly) -> Option<String> {
 
 /// Returns the first key that one of `events` names.
 fn first_key<'a>(run: &Run, mut events: impl Iterator<Item = &'a Event>) -> Option<String> {
-    let shape = LazyCell::new(|| run.header.plan.shape());
+    // The facts of the run, which have its sources, need this function.
+    let has_keys = Sources::of(&run.header.plan).has_keys;
     events.find_map(|event| match event.write() {
-        Some((_, write)) => {
-            if shape.is_keyed() {
-                write.key.clone()
-            } else {
-                None
-            }
-        }
+        Some((_, write)) if has_keys => write.key.clone(),
+        Some(_) => None,
         None => Some(event.without_key()?.0.to_string()),
     })
 }

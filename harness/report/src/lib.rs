@@ -64,6 +64,7 @@ pub use verdict_text::{
     validity_symbol,
 };
 
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Event, Header, Verdict};
 use std::sync::OnceLock;
 
@@ -89,6 +90,10 @@ pub struct Run<'a> {
 impl<'a> Run<'a> {
     pub(crate) fn facts(&self) -> &'a Facts {
         self.facts.get_or_init(|| Facts::of(self))
+    }
+
+    pub(crate) fn sources(&self) -> Sources {
+        self.facts().sources
     }
 }
 

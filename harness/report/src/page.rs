@@ -101,7 +101,7 @@ const DETAIL_LEVELS: [(usize, usize); 5] = [(1000, 400), (300, 100), (100, 40), 
 
 /// Creates the HTML report of a run. The report is smaller than 20 MB.
 pub fn render_html_report(run: &Run, attachments: &Attachments) -> String {
-    let Facts { timeline, keys } = run.facts();
+    let Facts { timeline, keys, .. } = run.facts();
     if timeline.host_timelines.len() > MAX_HOSTS {
         return verdict_page(run);
     }

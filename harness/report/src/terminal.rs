@@ -57,7 +57,7 @@ impl TerminalOptions {
 /// Formats the parts of the result that `options` select. The accounts use the votes in `logs`. A finding
 /// without a cause gets some of the lines.
 pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options: TerminalOptions) -> String {
-    let Facts { timeline, keys } = run.facts();
+    let Facts { timeline, keys, .. } = run.facts();
     let validity = worst_validity(run.verdicts);
     let max = MAX_INTERVALS[usize::from(options.verbose)];
     let mut blocks: Vec<_> = ClientTable::new(run, max)
@@ -150,7 +150,7 @@ fn faults_and_leaders(run: &Run, timeline: &Timeline, keys: &Keys, max: usize) -
     // The leaders of more than one key would displace the faults.
     let (reigns, of_key) = match keys.lanes.first() {
         Some(lane) => (&lane.reigns[..], format!(" of key {}", lane.key)),
-        None if run.header.plan.shape().has_leaders() => (&timeline.reigns[..], String::new()),
+        None if run.sources().leader.is_some() => (&timeline.reigns[..], String::new()),
         None => (&[][..], String::new()),
     };
     let reigns = reigns.iter().map(|reign| {

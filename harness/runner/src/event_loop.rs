@@ -435,34 +435,28 @@ impl Loop<'_> {
                     None,
                 );
             }
-            WorldEvent::Exited { host, how, crash } if crash && self.restarts_in_setup(host) => {
-                let crash = false;
-                self.record(
-                    time,
-                    Process::Host(host),
-                    Kind::Info,
-                    Body::Exited { host, how, crash },
-                    None,
-                );
+            WorldEvent::Exited {
+                host,
+                how,
+                crash,
+                success,
+            } => {
+                let is_restarted = crash && self.restarts_in_setup(host);
+                let body = Body::Exited {
+                    host,
+                    how: how.clone(),
+                    crash: crash && !is_restarted,
+                    success,
+                };
+                self.record(time, Process::Host(host), Kind::Info, body, None);
                 self.complete_all(time, host, "the process ended");
-                self.restarts.schedule(host, time);
-            }
-            WorldEvent::Exited { host, how, crash } => {
-                self.record(
-                    time,
-                    Process::Host(host),
-                    Kind::Info,
-                    Body::Exited {
-                        host,
-                        how: how.clone(),
-                        crash,
-                    },
-                    None,
-                );
-                self.complete_all(time, host, "the process ended");
-                self.verify_termination_of(host, time);
-                if !(crash || self.state.expected_exits.is_terminated(host)) || self.phase() == RunPhase::Setup {
-                    self.fail(format!("unexpected failure of {host}: {how}"));
+                if is_restarted {
+                    self.restarts.schedule(host, time);
+                } else {
+                    self.verify_termination_of(host, time);
+                    if !(crash || self.state.expected_exits.is_terminated(host)) || self.phase() == RunPhase::Setup {
+                        self.fail(format!("unexpected failure of {host}: {how}"));
+                    }
                 }
             }
             WorldEvent::Logged { host, when, line } => {
@@ -531,10 +525,6 @@ impl Loop<'_> {
             error,
         };
         self.publish(event);
-    }
-
-    fn follows_writes(&self) -> bool {
-        matches!(self.derived_reigns.as_deref(), Some(DerivedReigns::Writers(_)))
     }
 
     fn publish(&mut self, event: Event) {

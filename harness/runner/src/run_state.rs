@@ -192,7 +192,7 @@ impl RunState {
             }
             // The last answer of this host is outdated, so it must not end the recovery phase.
             Body::Elected { host, .. } | Body::Deposed { host, .. }
-                if self.view.phase == Some(RunPhase::Recovery) && self.holders.shape().is_single() =>
+                if self.view.phase == Some(RunPhase::Recovery) && self.holders.sources().has_one_leader() =>
             {
                 self.phase_answers.remove(*host);
             }

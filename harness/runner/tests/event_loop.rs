@@ -307,6 +307,7 @@ fn unexpected_exit_or_invalid_line_fails_the_run() {
         host: n1(),
         how: "member: exit status 1".into(),
         crash: false,
+        success: false,
     };
     let garbage = WorldEvent::InvalidLine {
         host: n1(),
@@ -342,6 +343,7 @@ fn crash_fails_the_run_only_during_the_setup() {
             host: n1(),
             how: "oops".into(),
             crash: true,
+            success: false,
         };
         check(Toy::new(vec![(at, exited)])).0
     };

@@ -18,7 +18,7 @@
 //! In a run that skips idle time, the short gap grows with the time since the last change.
 use crate::poll_schedule::OBSERVATION_GAP;
 use splitbrain_analysis::keys::Holders;
-use splitbrain_core::shape::MAX_KEYS;
+use splitbrain_core::sources::MAX_KEYS;
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{
     Body, ClientKind, Command, Epoch, Event, HostSpec, Kind, Name, Nanos, NextCommand, Op, Plan, RunView,
@@ -143,7 +143,7 @@ impl AdaptivePolling {
     }
 
     fn find_rivals(&mut self) {
-        let most = self.holders.shape().holders();
+        let most = self.holders.sources().holders;
         let mut rivals = BTreeSet::new();
         self.contested.retain(|key, highest| {
             let is_overtaken = |epoch: Epoch| most == 1 && !epoch.is_none() && epoch < *highest;
@@ -179,12 +179,12 @@ impl AdaptivePolling {
 
     pub(crate) fn notify(&mut self, event: &Event) {
         self.holders.apply_event(event);
-        let shape = self.holders.shape();
+        let sources = self.holders.sources();
         match &event.body {
-            Body::Lock(_, lock) if lock.change != LockChange::Renewed && shape.has_leaders() => {
+            Body::Lock(_, lock) if lock.change != LockChange::Renewed && sources.leader.is_some() => {
                 self.last_change = event.time;
             }
-            Body::Job { host, key, .. } if shape.has_job_ends() && self.jobs.len() < MAX_KEYS => {
+            Body::Job { host, key, .. } if sources.has_job_ends && self.jobs.len() < MAX_KEYS => {
                 if let Some(other) = self.jobs.insert(key.clone(), *host) {
                     self.suspect([*host, other], event.time);
                 }
@@ -207,13 +207,13 @@ impl AdaptivePolling {
             }
             Body::Worked { host, .. } => self.note_work(key, host, time),
             // In a pool of workers, a reign is only a time with jobs.
-            Body::Elected { host, .. } | Body::Deposed { host, .. } if !self.holders.shape().has_leaders() => {
+            Body::Elected { host, .. } | Body::Deposed { host, .. } if self.holders.sources().leader.is_none() => {
                 self.disturbed = None;
                 self.update(host, |host| host.is_outdated = true);
             }
             Body::Elected { epoch, .. } => {
                 // The election for one key says nothing about the others.
-                if !self.holders.shape().is_keyed() {
+                if !self.holders.sources().has_keys {
                     self.disturbed = None;
                 }
                 self.last_election = time;
@@ -222,7 +222,7 @@ impl AdaptivePolling {
                 *highest = epochs.fold(*highest, Epoch::max);
                 self.note_change(time);
             }
-            Body::Deposed { .. } if self.holders.of(key).count() >= self.holders.shape().holders() => {
+            Body::Deposed { .. } if self.holders.of(key).count() >= self.holders.sources().holders => {
                 self.note_change(time);
             }
             Body::Deposed { .. } | Body::Fault(_) | Body::Exited { .. } => {

@@ -9,6 +9,7 @@ use crate::source::{OperationSource, Slot, Values, gap_of};
 use rand::RngExt;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::seed::Rng;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{ClientKind, Nanos, Op, Plan};
 use std::collections::BTreeSet;
 
@@ -31,7 +32,7 @@ impl Leadership {
             ("set", ClientKind::Register),
         ];
         // The storage has one sequence of tokens, so it cannot serve several leaders.
-        let has_storage = plan.shape().is_single();
+        let has_storage = Sources::of(plan).has_one_leader();
         let supported = lanes
             .into_iter()
             .filter(|(op, _)| operations.contains(op) && (has_storage || *op != "write"));

@@ -9,6 +9,7 @@
 //! ends at the first repetition.
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::replicas::REVISION_CONVERGENCE_TIMEOUT;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{
     Body, ClientKind, Command, Event, Guarantee, Holds, HostSpec, Kind, Name, Nanos, NextCommand, Op, Plan, RunView,
 };
@@ -52,7 +53,7 @@ impl Scans {
         let effects = plan.deploy.effects.as_ref().and_then(|effects| effects.host(hosts));
         let promise = plan.deploy.promises.get(&Guarantee::ExactlyOnce);
         let has_excuses =
-            plan.shape().has_job_rows() && promise.is_some_and(|promise| matches!(promise.0, Holds::Unless(_)));
+            Sources::of(plan).has_job_rows && promise.is_some_and(|promise| matches!(promise.0, Holds::Unless(_)));
         let quarter = Nanos(plan.deploy.failure_timeout.unwrap_or_default().0 / 4);
         (has_rows || effects.is_some()).then(|| Scans {
             interval: (has_excuses && !has_rows).then_some(MIN_INTERVAL.max(quarter)),

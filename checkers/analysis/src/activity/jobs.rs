@@ -5,7 +5,7 @@ use crate::fault_log::{FaultLog, LoggedFault};
 use crate::ticks::TickLog;
 use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Body, Event, Header, Kind, Name, Nanos, SmallMap};
 use std::collections::BTreeMap;
 
@@ -51,13 +51,13 @@ struct Worker {
 /// The jobs of all replicas.
 #[derive(Default)]
 pub struct JobLog {
-    /// The starts, as [`LeaderShape::started_job`] selects them.
+    /// The starts, as [`Sources::started_job`] selects them.
     pub runs: Runs,
     /// The accepted writes of each pattern and database. A job may send one of each.
     pub writes: BTreeMap<(usize, Option<String>), Runs>,
     /// Empty unless the plan has a schedule.
     pub ticks: TickLog,
-    shape: LeaderShape,
+    sources: Sources,
     /// The start of each run, in order.
     pub starts: Vec<Position>,
     /// The rhythm of these starts.
@@ -76,22 +76,15 @@ pub struct JobLog {
 }
 
 impl JobLog {
-    pub(super) fn new(header: &Header) -> JobLog {
+    pub(super) fn new(header: &Header, sources: Sources) -> JobLog {
         let deploy = &header.plan.deploy;
         let mut rhythm = Rhythm::default();
-        let idle = deploy.judged_signal().and_then(|signal| signal.idle);
-        rhythm.stated = deploy
-            .period
-            .or(idle.filter(|_| header.plan.shape().is_turns()))
-            .unwrap_or_default();
+        rhythm.stated = deploy.period.or(sources.turn.and(sources.idle)).unwrap_or_default();
         JobLog {
             rhythm,
-            shape: header.plan.shape(),
+            sources,
             reader: deploy.effects.as_ref().and_then(|effects| effects.host(&header.hosts)),
-            delay: deploy
-                .judged_signal()
-                .map(|signal| signal.line_delay())
-                .unwrap_or_default(),
+            delay: sources.line_delay,
             ..JobLog::default()
         }
     }
@@ -116,9 +109,9 @@ impl JobLog {
             }
             _ => {
                 if let Some(host) = event.body.reporter() {
-                    self.ticks.apply_event(event, self.shape);
+                    self.ticks.apply_event(event, self.sources);
                     self.add(host, &event.body, event.position());
-                    if self.shape.started_job(&event.body).is_some() {
+                    if self.sources.started_job(&event.body).is_some() {
                         self.starts.push(event.position());
                         self.rhythm.add(event.position(), host, faults);
                     }
@@ -194,7 +187,7 @@ impl JobLog {
         let Worker { incarnation, answered } = *self.workers.or_default(host);
         let earliest = answered - self.delay;
         match event {
-            Body::Job { key, line, .. } if self.shape.has_jobs() => {
+            Body::Job { key, line, .. } if self.sources.job.is_some() => {
                 self.runs.entry(key.clone()).or_default().push(JobRun {
                     host,
                     line: line.clone(),
@@ -220,7 +213,7 @@ impl JobLog {
                     finished: None,
                     incarnation,
                 };
-                if self.shape.started_job(event).is_some() {
+                if self.sources.started_job(event).is_some() {
                     self.runs.entry(job.into()).or_default().push(run.clone());
                 }
                 let of_pattern = self.writes.entry((write.pattern, write.database.clone())).or_default();

@@ -20,7 +20,7 @@ pub use work::{Line, Shift, WorkLog};
 
 use crate::fault_log::FaultLog;
 use splitbrain_core::event::Position;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Body, Event, Header, Kind, Process, Role, SmallMap};
 
 /// The work and the jobs of a run, or of one key.
@@ -38,19 +38,19 @@ pub struct Activity {
 
 impl Activity {
     /// Creates the empty timeline of a history with this shape.
-    pub fn new(header: &Header, shape: LeaderShape) -> Activity {
+    pub fn new(header: &Header, sources: Sources) -> Activity {
         Activity {
-            work: WorkLog::new(&header.plan, shape),
-            has_work: header.plan.deploy.has_work(),
-            jobs: (shape.has_jobs() || shape.is_turns()).then(|| JobLog::new(header)),
-            turns: shape.is_turns().then(|| TurnLog::new(&header.plan)),
+            work: WorkLog::new(&header.plan, sources),
+            has_work: sources.work.is_some(),
+            jobs: sources.job.or(sources.turn).map(|_| JobLog::new(header, sources)),
+            turns: sources.turn.map(|_| TurnLog::new(&header.plan, sources)),
             requests: SmallMap::default(),
         }
     }
 
     /// Reads a whole history, whose faults are `faults`.
     pub fn of(header: &Header, events: &[Event], faults: &FaultLog) -> Activity {
-        let mut activity = Activity::new(header, header.plan.shape());
+        let mut activity = Activity::new(header, Sources::of(&header.plan));
         events.iter().for_each(|event| activity.apply_event(event, faults));
         activity
     }

@@ -11,7 +11,7 @@
 use crate::grants::{Grant, GrantLog};
 use crate::steps::CaughtSteps;
 use splitbrain_core::event::Position;
-use splitbrain_core::shape::has_key_group;
+use splitbrain_core::sources::{Sources, has_key_group};
 use splitbrain_core::steps::Disturbance;
 use splitbrain_core::turns::Snapshot;
 use splitbrain_core::witness::LockChange;
@@ -111,7 +111,7 @@ impl Turn {
 /// The begins and the ends of all replicas, for each key. A run without keys has the key `""`.
 #[derive(Default)]
 pub struct TurnLog {
-    shape: splitbrain_core::shape::LeaderShape,
+    sources: Sources,
     has_begins: bool,
     /// Whether the key of a line `job` is that of its turn.
     has_line_keys: bool,
@@ -133,13 +133,13 @@ pub struct TurnLog {
 }
 
 impl TurnLog {
-    pub(super) fn new(plan: &Plan) -> TurnLog {
+    pub(super) fn new(plan: &Plan, sources: Sources) -> TurnLog {
         let signal = plan.deploy.judged_signal().cloned().unwrap_or_default();
         TurnLog {
-            shape: plan.shape(),
+            sources,
             has_begins: signal.begins.is_some(),
             has_line_keys: signal.work.is_some() || signal.begins.as_deref().is_some_and(has_key_group),
-            delay: signal.line_delay(),
+            delay: sources.line_delay,
             ..TurnLog::default()
         }
     }
@@ -227,7 +227,7 @@ impl TurnLog {
                     to: write.to,
                     database: write.database.clone(),
                 }),
-                is_beat: self.shape.started_job(&event.body).is_some(),
+                is_beat: self.sources.started_job(&event.body).is_some(),
                 step: step.filter(|_| committed.is_none()),
                 since: Nanos::ZERO,
                 since_of_key: Nanos::ZERO,

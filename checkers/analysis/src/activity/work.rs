@@ -16,10 +16,9 @@
 //! too.
 use super::Rhythm;
 use crate::fault_log::FaultLog;
-use crate::returns::is_work_the_signal;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::event::Position;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::writes::WriteEvent;
 use splitbrain_core::{Body, Event, Name, Nanos, Plan, SmallMap};
 use std::collections::VecDeque;
@@ -148,11 +147,11 @@ impl Worker {
 }
 
 impl WorkLog {
-    pub(super) fn new(plan: &Plan, shape: LeaderShape) -> WorkLog {
+    pub(super) fn new(plan: &Plan, sources: Sources) -> WorkLog {
         let signal = plan.deploy.judged_signal();
         WorkLog {
-            is_signal: is_work_the_signal(plan, shape),
-            delay: signal.map(Observe::line_delay).unwrap_or_default(),
+            is_signal: sources.leader == Some(Source::Line),
+            delay: sources.line_delay,
             hold: signal.map(Observe::hold).unwrap_or_default(),
             ..WorkLog::default()
         }

@@ -11,7 +11,7 @@ use super::holders::Holders;
 use indexmap::IndexMap;
 use splitbrain_core::belief::Claim;
 use splitbrain_core::event::Position;
-use splitbrain_core::shape::MAX_KEYS;
+use splitbrain_core::sources::MAX_KEYS;
 use splitbrain_core::{Body, Epoch, Event, Header, Kind, Name, Process, Role, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,7 +21,6 @@ pub struct KeyedHistory {
     holders: Holders,
     /// Whether a leader must step down without a rival, when it has lost contact with the servers.
     needs_all_answers: bool,
-
     /// The keys whose work is kept. `None` stands for all keys.
     keeps_work_of: Option<BTreeSet<String>>,
     /// The events of all keys, except their work lines. With a list for each key, many keys would spend most of their
@@ -84,7 +83,6 @@ impl KeyedHistory {
                 .collect(),
             holders,
             needs_all_answers: header.promises.iter().any(|promise| promise.from_lost_contact),
-
             keeps_work_of: None,
             own: Vec::new(),
             text: String::new(),
@@ -120,7 +118,7 @@ impl KeyedHistory {
             return;
         }
         if let Some((key, body)) = event.without_key() {
-            if !matches!(body, Body::Effects { .. }) || !self.holders.shape().has_job_rows() {
+            if !matches!(body, Body::Effects { .. }) || !self.holders.sources().has_job_rows {
                 self.holders.apply_event(event);
                 self.add_own(
                     key,
@@ -193,7 +191,7 @@ impl KeyedHistory {
             self.requests.insert(client, event.position());
             return;
         }
-        let Some(invoked) = self.requests.remove(&client).filter(|_| event.kind != Kind::Info) else {
+        let (Some(invoked), Kind::Ok | Kind::Fail) = (self.requests.remove(&client), event.kind) else {
             return;
         };
         let answers = self.hosts.entry(host).or_default();
@@ -460,7 +458,7 @@ impl<'a> Selection<'a> {
             return;
         }
         let leaders = self.hosts.iter().filter(|cursor| cursor.claim.is_some()).count();
-        let is_contested = self.history.needs_all_answers || leaders > self.history.holders.shape().holders();
+        let is_contested = self.history.needs_all_answers || leaders > self.history.holders.sources().holders;
         let cursor = &mut self.hosts[host];
         let needs_all = cursor
             .claim

@@ -6,8 +6,7 @@
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::belief::Claim;
 use splitbrain_core::event::Position;
-use splitbrain_core::plan::Subject;
-use splitbrain_core::shape::{LeaderShape, MAX_KEYS};
+use splitbrain_core::sources::{Cadence, MAX_KEYS, Source, Sources};
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Body, Event, Name, Nanos, Plan};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +19,7 @@ const STABLE: Nanos = Nanos::millis(500);
 /// The holders of all keys. The default value ignores all events, as for a built-in system.
 #[derive(Clone, Debug, Default)]
 pub struct Holders {
-    shape: LeaderShape,
+    sources: Sources,
     is_active: bool,
     has_declared_keys: bool,
     min_recovery: Nanos,
@@ -55,41 +54,36 @@ impl Key {
 impl Holders {
     /// Creates the state at the start of a run.
     pub fn new(plan: &Plan) -> Holders {
-        let shape = plan.shape();
-        let declared = &plan.deploy.keys;
+        let sources = Sources::of(plan);
         let key = Key {
             is_declared: true,
             ..Key::default()
         };
-        let names = declared.iter().flat_map(|keys| keys.names()).take(MAX_KEYS);
+        let names = plan.deploy.keys.iter().flat_map(|keys| keys.names()).take(MAX_KEYS);
         // A queue delivers a job again after its timeout.
-        let timeout = plan.deploy.failure_timeout.filter(|_| shape.has_jobs());
+        let timeout = sources.job.and(plan.deploy.failure_timeout);
         Holders {
-            has_declared_keys: declared.is_some(),
+            sources,
+            is_active: sources.claim != Some(Source::Protocol) || !sources.has_one_leader(),
+            has_declared_keys: plan.deploy.keys.is_some(),
             min_recovery: MIN_RECOVERY.max(timeout.unwrap_or_default()),
             keys: names.map(|name| (name, key.clone())).collect(),
-            ..Holders::of_shape(shape, shape, plan.subject())
+            ..Holders::default()
         }
     }
 
-    /// Like [`Holders::new`], for a history without declared keys. The `shape` of one key differs from `plan_shape`.
-    pub fn of_shape(shape: LeaderShape, plan_shape: LeaderShape, subject: Subject) -> Holders {
+    /// Creates the state at the start of the history of one key, which has these sources.
+    pub fn of_one_key(sources: Sources) -> Holders {
         Holders {
-            shape,
-            is_active: subject != Subject::Candidates || !plan_shape.is_single(),
-            has_declared_keys: false,
-            min_recovery: MIN_RECOVERY,
-            keys: BTreeMap::new(),
-            has_too_many_keys: false,
-            last_fault: None,
-            last_jobs: BTreeMap::new(),
-            started: BTreeSet::new(),
+            sources,
+            is_active: true,
+            ..Holders::default()
         }
     }
 
-    /// Returns the shape of the run.
-    pub fn shape(&self) -> LeaderShape {
-        self.shape
+    /// Returns the sources of the run.
+    pub fn sources(&self) -> Sources {
+        self.sources
     }
 
     /// Processes the next event of the history.
@@ -103,19 +97,22 @@ impl Holders {
     fn apply_change(&mut self, event: &Event) {
         let at = event.position();
         match &event.body {
-            body if self.shape.started_job(body).is_some() => self.last_jobs.extend(body.host().map(|host| (host, at))),
+            body if self.sources.started_job(body).is_some() => {
+                self.last_jobs.extend(body.host().map(|host| (host, at)))
+            }
             // The replicas restart between two ticks, so the holder of the lease is the one that runs the next job.
-            Body::Lock(_, lock) if self.shape.skips_waits() => {
+            Body::Lock(_, lock) if self.sources.cadence == Cadence::Ticks => {
                 let is_lease = lock.change == LockChange::Renewed || (lock.session && !lock.change.is_end());
-                self.last_jobs
-                    .extend(lock.holder.filter(|_| is_lease).map(|host| (host, at)));
+                if is_lease && let Some(holder) = lock.holder {
+                    self.last_jobs.insert(holder, at);
+                }
             }
             Body::KeyElected { .. } | Body::KeyDeposed { .. } => {
                 let (key, body) = event.without_key().expect("the event has a key");
                 self.apply_to_key(key, &body, at);
             }
             Body::StartCompleted { host, .. } => _ = self.started.insert(*host),
-            body if self.shape.is_cluster() => self.apply_to_key("", body, at),
+            body if self.sources.leader.is_some() && !self.sources.has_keys => self.apply_to_key("", body, at),
             _ => {}
         }
         let started = match &event.body {
@@ -216,7 +213,7 @@ impl Holders {
             .values()
             .filter(|key| key.was_released && key.holders.is_empty());
         let are_lasting =
-            !self.has_declared_keys && (!self.shape.is_keyed() || released.count() * 2 <= self.keys.len());
+            !self.has_declared_keys && (!self.sources.has_keys || released.count() * 2 <= self.keys.len());
         let required = self.keys.iter().filter(move |(_, key)| key.is_declared || are_lasting);
         required.map(|(name, _)| name.as_str())
     }
@@ -225,23 +222,22 @@ impl Holders {
     pub fn has_recovered(
         &self,
         answers: &LatestStatuses,
-        hosts: impl Iterator<Item = Name> + Clone,
+        mut hosts: impl Iterator<Item = Name> + Clone,
         since: Nanos,
         now: Nanos,
     ) -> bool {
-        let shape = self.shape;
-        if shape.is_once() {
-            return hosts.into_iter().all(|host| self.started.contains(&host));
+        let sources = &self.sources;
+        if sources.cadence == Cadence::Once {
+            return hosts.all(|host| self.started.contains(&host));
         }
-        let is_agreed = shape.is_single() && matches!(answers.agreement(hosts.clone()), Agreement::Agreed(..));
-        if shape.is_single() && !(is_agreed && shape.has_jobs()) && !self.is_released_often("") {
+        let is_agreed = sources.has_one_leader() && matches!(answers.agreement(hosts.clone()), Agreement::Agreed(..));
+        if sources.has_one_leader() && !(is_agreed && sources.job.is_some()) && !self.is_released_often("") {
             return is_agreed;
         }
-        let mut hosts = hosts;
         let is_settled = |key: &Key| {
             let is_held = !key.holders.is_empty();
             let is_taken_again = key.last_election >= Some(since);
-            key.holders.len() <= shape.holders()
+            key.holders.len() <= sources.holders
                 && match key.is_released_often() {
                     true => is_held || is_taken_again,
                     false => is_held && key.last_change + STABLE <= now,
@@ -256,7 +252,7 @@ impl Holders {
         };
         now >= since + self.min_recovery
             && hosts.all(|host| answers.iter().any(|belief| belief.host == host))
-            && (!shape.has_steady_jobs() || self.last_jobs.values().any(|job| job.time >= since))
-            && (!shape.has_leaders() || is_agreed || are_keys_settled())
+            && (sources.cadence != Cadence::Steady || self.last_jobs.values().any(|job| job.time >= since))
+            && (sources.leader.is_none() || is_agreed || are_keys_settled())
     }
 }

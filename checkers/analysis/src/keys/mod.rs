@@ -3,7 +3,7 @@
 //! One leader for the whole cluster is the case of one key and one holder. In a run with keys, a host reports the
 //! reigns of each key in events that name the key. Its other events and its answers say whether it leads any key.
 //!
-//! - [`LeaderShape`](splitbrain_core::shape::LeaderShape) says which of these cases a plan describes.
+//! - [`Sources`](splitbrain_core::sources::Sources) says whether the leaders of a plan have keys.
 //! - [`Holders`] follows who leads each key, and decides when the system has recovered.
 //! - [`KeyedHistory`] turns the events of one key into an ordinary history.
 mod history;

@@ -98,7 +98,9 @@ impl<'a> Candidate<'a> {
         let mut open: Vec<_> = grants.iter().copied().filter(|grant| grant.closed.is_none()).collect();
         let is_free = open.is_empty();
         let intermittent = reign.intermittent(grants);
-        open.extend(intermittent.filter(|_| is_free));
+        if is_free {
+            open.extend(intermittent);
+        }
         let is_own = open.iter().any(|grant| grant.holder == Some(reign.host));
         open.retain(|grant| grant.holder == is_own.then_some(reign.host));
         let witness = |grant: &Grant| &reign.run.grants.witnesses()[&grant.server];
@@ -148,7 +150,7 @@ impl<'a> Candidate<'a> {
     fn is_attributed(&self, grants: &[&Grant], reign: &Reign) -> bool {
         let run = reign.run;
         let newest = reign.elections.last();
-        let is_alone = run.shape.holders() == 1 && (self.has_key || !run.shape.is_keyed());
+        let is_alone = run.sources.holders == 1 && (self.has_key || !run.sources.has_keys);
         // After a loss of contact, a witness finds the same grant again.
         let mut unended = grants
             .iter()
@@ -191,7 +193,7 @@ impl<'a> Candidate<'a> {
         } else if jobs.any(|(_, job)| names::mentions(self.plain_name, job)) {
             Some(Doubt::OfJob)
         } else {
-            (run.shape.is_single() && reign.locks.iter().flatten().any(is_sibling)).then_some(Doubt::OfReplica)
+            (run.sources.has_one_leader() && reign.locks.iter().flatten().any(is_sibling)).then_some(Doubt::OfReplica)
         }
     }
 
@@ -226,7 +228,7 @@ impl<'a> Candidate<'a> {
     /// Returns `true` if the requests of the standbys decide for this lock, and against `other`.
     fn is_more_wanted(&self, other: &Candidate, reign: &Reign) -> bool {
         // With keys, the standbys may want the lock of another key.
-        let may_decide = reign.run.servers == Servers::Own && (self.has_key || !reign.run.shape.is_keyed());
+        let may_decide = reign.run.servers == Servers::Own && (self.has_key || !reign.run.sources.has_keys);
         let is_comparable = other.sees_requests || (self.is_contended() && self.server == other.server);
         may_decide && reign.is_settled() && is_comparable && !self.is_rewritten && self.demand > other.demand
     }

@@ -14,7 +14,7 @@ mod tests;
 use crate::election_locks::NEAR;
 use crate::grants::{Grant, GrantLog};
 use candidate::{Candidate, Doubt};
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Body, Event, Kind, Name, Nanos, Plan};
 use std::collections::BTreeMap;
 
@@ -67,7 +67,7 @@ struct Election {
 /// What a run has seen of its locks and of its leaders.
 #[derive(Default)]
 pub struct LockEvidence {
-    shape: LeaderShape,
+    sources: Sources,
     servers: Servers,
     failure_timeout: Nanos,
     grants: GrantLog,
@@ -81,9 +81,9 @@ pub struct LockEvidence {
 
 impl LockEvidence {
     /// Creates the state at the start of a run.
-    pub fn new(shape: LeaderShape, servers: Servers, failure_timeout: Nanos) -> LockEvidence {
+    pub fn new(sources: Sources, servers: Servers, failure_timeout: Nanos) -> LockEvidence {
         LockEvidence {
-            shape,
+            sources,
             servers,
             failure_timeout,
             ..LockEvidence::default()
@@ -93,12 +93,12 @@ impl LockEvidence {
     /// Processes the next event of the history.
     pub fn apply_event(&mut self, event: &Event) {
         self.grants.apply_event(event);
-        let job = self.shape.started_job(&event.body);
+        let job = self.sources.started_job(&event.body);
         self.jobs.extend(job.map(|key| (event.time, key.to_string())));
         match (event.without_key(), &event.body) {
             (Some((key, body)), _) => self.apply_to_key(key, &body, event.time),
             (_, Body::Fault(_) | Body::Heal(_)) if event.kind == Kind::Invoke => self.faults.push(event.time),
-            (_, body) if !self.shape.is_keyed() => self.apply_to_key("", body, event.time),
+            (_, body) if !self.sources.has_keys => self.apply_to_key("", body, event.time),
             _ => {}
         }
         for host in event.killed_or_exited_hosts() {

@@ -71,16 +71,14 @@ fn body(words: &[&str], server: Name) -> Body {
 /// Returns the lock of c1 at 30 s with its servers, or the error. The failure timeout is 5 s. Each step of `script`
 /// begins with its second. `setting` has the kind of the servers, and may have `attached`, `shared` and `keyed`.
 fn choice(setting: &str, script: &str) -> String {
-    let shape = match setting.contains("keyed") {
-        true => LeaderShape::Keys(splitbrain_core::shape::Leaders::ONE, None),
-        false => LeaderShape::default(),
-    };
+    let mut sources = Sources::default();
+    sources.has_keys = setting.contains("keyed");
     let servers = match setting {
         _ if setting.contains("attached") => Servers::Attached,
         _ if setting.contains("shared") => Servers::Shared,
         _ => Servers::Own,
     };
-    let mut run = LockEvidence::new(shape, servers, Nanos::secs(5));
+    let mut run = LockEvidence::new(sources, servers, Nanos::secs(5));
     let server = LockServer::ALL
         .into_iter()
         .find(|server| setting.contains(server.name()))

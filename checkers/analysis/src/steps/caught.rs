@@ -1,7 +1,7 @@
 //! Follows the faults of steps: which request they have caught, and when a rival has passed it.
 use super::winner;
 use splitbrain_core::event::{FaultStep, Position};
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Cadence, Source, Sources};
 use splitbrain_core::steps::{Disturbance, StepEvent, StepFault};
 use splitbrain_core::{Body, Event, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,8 +36,11 @@ impl StepCatch {
 
     /// Returns how long a request or its answer has waited.
     pub fn hold(&self) -> Option<Nanos> {
-        let (_, caught, _) = self.caught.as_ref().filter(|_| self.fault.disturbance.is_hold())?;
-        Some(self.released?.time - caught.time)
+        let (_, caught, _) = self.caught.as_ref()?;
+        self.fault
+            .disturbance
+            .is_hold()
+            .then_some(self.released?.time - caught.time)
     }
 
     /// Returns `true` if a request inside the work has waited beyond the lease, of which a part had passed before.
@@ -58,8 +61,8 @@ impl StepCatch {
         });
     }
 
-    fn follow(&mut self, event: &Event, shape: LeaderShape) {
-        let Some((own, since, request)) = self.caught.as_ref().filter(|_| self.released.is_none()) else {
+    fn follow(&mut self, event: &Event, sources: Sources) {
+        let (Some((own, since, request)), None) = (&self.caught, self.released) else {
             return;
         };
         let passer = match &event.body {
@@ -79,12 +82,12 @@ impl StepCatch {
                     self.objects.entry(*host).or_default().insert(step.object().into());
                 }
                 // Each standby can send such a request for a session of its own.
-                (step.step == request.step && step.may_change() && !shape.has_leaders()).then_some(*host)
+                (step.step == request.step && step.may_change() && sources.leader.is_none()).then_some(*host)
             }
-            Body::Wrote(host, write) if shape.follows_writes() => {
+            Body::Wrote(host, write) if sources.reign == Some(Source::Write) => {
                 (write.is_work() && write.sent > since.time).then_some(*host)
             }
-            _ => winner(event, shape),
+            _ => winner(event, sources),
         };
         if let Some(rival) = passer.filter(|host| host != own && self.passed.is_none()) {
             self.passed = Some((rival, event.position()));
@@ -92,7 +95,7 @@ impl StepCatch {
                 .objects
                 .get(&rival)
                 .is_some_and(|objects| objects.contains(request.object()));
-            self.is_of_lock = has_object && shape.has_leaders();
+            self.is_of_lock = has_object && sources.leader.is_some();
         }
     }
 }
@@ -103,7 +106,7 @@ pub struct CaughtSteps(pub BTreeMap<u32, StepCatch>);
 
 impl CaughtSteps {
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &Event, shape: LeaderShape) {
+    pub fn apply_event(&mut self, event: &Event, sources: Sources) {
         if let (Body::Fault(step), Kind::Invoke) = (&event.body, event.kind)
             && let Some(fault) = step.action.step_fault()
         {
@@ -132,9 +135,9 @@ impl CaughtSteps {
                 Body::Heal(step) if step.fault == *id && step.ends_fault() => {
                     catch.released.get_or_insert(event.position());
                 }
-                _ => catch.follow(event, shape),
+                _ => catch.follow(event, sources),
             }
-            if shape.is_once() {
+            if sources.cadence == Cadence::Once {
                 catch.follow_start(event);
             }
         }

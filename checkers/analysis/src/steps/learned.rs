@@ -5,7 +5,7 @@ use crate::unread::UnreadConnections;
 use crate::writers::with_reigns;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::steps::{StepEvent, WATCH};
 use splitbrain_core::writes::{WriteOutcome, WriteProtocol};
 use splitbrain_core::{Action, Body, Event, Header, Kind, Name, Nanos};
@@ -95,7 +95,7 @@ pub struct Learned {
 /// The moments of a run that decide the situation of a request.
 #[derive(Default)]
 struct Moments {
-    shape: LeaderShape,
+    sources: Sources,
     beliefs: Beliefs,
     grants: GrantLog,
     unread: UnreadConnections,
@@ -118,7 +118,7 @@ impl Moments {
         self.beliefs.apply_event(event);
         self.grants.apply_event(event);
         self.unread.apply_event(event);
-        if let Some(host) = winner(event, self.shape) {
+        if let Some(host) = winner(event, self.sources) {
             self.wins.entry(host).or_default().push(event.time);
         }
         match &event.body {
@@ -151,7 +151,7 @@ impl Moments {
     /// Returns `None` for the requests of a standby that only waits.
     fn situation(&self, host: Name, time: Nanos, header: &Header) -> Option<Situation> {
         let timeout = header.failure_timeout();
-        let is_single = self.shape.is_single() && !self.has_turns;
+        let is_single = self.sources.has_one_leader() && !self.has_turns;
         let leads = |at: Nanos| {
             let mut own = self.beliefs.reigns().iter().filter(|reign| reign.host == host);
             own.any(|reign| reign.first_evidence.time <= at && reign.end.as_ref().is_none_or(|(end, _)| at <= end.time))
@@ -159,7 +159,7 @@ impl Moments {
         let is_ready = self.ready.get(&host).is_none_or(|ready| *ready <= time);
         let mut shutdowns = self.shutdowns.iter();
         match shutdowns.find(|(own, from, to)| *own == host && (*from..*to).contains(&time)) {
-            _ if self.shape.is_once() => is_ready.then_some(Situation::FirstStart),
+            _ if self.sources.cadence == Cadence::Once => is_ready.then_some(Situation::FirstStart),
             Some((_, from, _)) => (is_single && leads(*from)).then_some(Situation::Shutdown),
             None if is_ready && !is_single && self.wins.values().flatten().any(|win| *win <= time + timeout) => {
                 Some(Situation::Job)
@@ -216,7 +216,7 @@ impl Learned {
     /// Learns the steps of one history.
     pub fn of(header: &Header, events: &[Event]) -> Learned {
         let mut moments = Moments {
-            shape: header.plan.shape(),
+            sources: Sources::of(&header.plan),
             ..Moments::default()
         };
         let mut learned = Learned::default();
@@ -302,7 +302,7 @@ impl Learned {
                     None => moments.has_win(host, step.sent, step.sent + header.failure_timeout()),
                 };
                 seen.leads_to_work +=
-                    u64::from(leads_to_work && !outside[index] && !step.is_work && !moments.shape.has_leaders());
+                    u64::from(leads_to_work && !outside[index] && !step.is_work && moments.sources.leader.is_none());
                 seen.reads_work |= step.reads && work.contains(&step.object().to_lowercase());
                 let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2)
                     || moments

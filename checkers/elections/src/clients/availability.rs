@@ -17,7 +17,7 @@ pub(crate) const OUTAGE: CheckerInfo = CheckerInfo {
     new: || Box::new(AtEnd(judge_outage)),
 };
 
-pub(super) const RECOVERY: CheckerInfo = CheckerInfo {
+pub(crate) const RECOVERY: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "a write is acknowledged within the promised time after all faults are healed",
     applies: |_| true,

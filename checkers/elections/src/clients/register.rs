@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 const GUARANTEE: Guarantee = Guarantee::Linearizable;
 
-pub(super) const LINEARIZABLE: CheckerInfo = CheckerInfo {
+pub(crate) const LINEARIZABLE: CheckerInfo = CheckerInfo {
     name: GUARANTEE.name(),
     about: "the register of the clients is linearizable",
     applies: |header| header.plan.clients_use_register(),

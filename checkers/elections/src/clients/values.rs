@@ -19,7 +19,7 @@ pub(crate) const WRITTEN_VALUES: CheckerInfo = CheckerInfo {
     new: || Box::new(AtEnd(judge_values)),
 };
 
-pub(super) const REPLICAS: CheckerInfo = CheckerInfo {
+pub(crate) const REPLICAS: CheckerInfo = CheckerInfo {
     name: Guarantee::ReplicaAgreement.name(),
     about: "all servers have the same set after the recovery",
     applies: |header| header.plan.clients_use_set(),

@@ -85,7 +85,7 @@ impl Scans {
     pub fn evidence(&self, state: &State) -> Result<Evidence, String> {
         let leaders = final_leaders(state);
         // With keys, each leader may have only the rows of its own keys, so their scans count together.
-        let groups = leaders.chunk_by(|_, _| state.shape.is_keyed());
+        let groups = leaders.chunk_by(|_, _| state.sources.has_keys);
         let group_count = groups.clone().count();
         let mut losses = Vec::new();
         let mut figures = Vec::new();

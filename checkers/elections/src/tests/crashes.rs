@@ -38,6 +38,19 @@ fn the_title_of_a_crash_has_its_last_error() {
 }
 
 #[test]
+fn only_the_status_of_the_process_itself_shows_a_program_that_is_meant_to_end() {
+    let header = keys::unkeyed("");
+    hazard(
+        &header,
+        "restart",
+        "10 n1 crashed program: exit status 0",
+        "n1 exited with 0",
+    );
+    let quoted = "10 n1 crashed program: exit status 1: its child had exit status 0 | oops";
+    hazard(&header, "restart", quoted, "n1 crashed 1 time: oops");
+}
+
+#[test]
 fn a_crash_after_the_restart_that_heals_a_clock_is_not_counted() {
     let crashes = |crash: u64| {
         let text = format!("10..20 fault 1 clock n2 +3s; 30..40 heal 1 start n2; {crash} n1 crashed refused");

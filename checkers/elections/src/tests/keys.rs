@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use splitbrain_core::UnsolicitedEvent;
-use splitbrain_core::shape::MAX_KEYS;
+use splitbrain_core::sources::MAX_KEYS;
 
 /// Parses `takes KEY EPOCH/REIGN`, `drops KEY REIGN`, `serves KEY`, `starts KEY`, `finishes KEY` and
 /// `lists-for KEY WRITER...`.

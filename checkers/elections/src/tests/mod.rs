@@ -308,11 +308,15 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
             host,
             incarnation: w.number() as u32,
         }),
-        word @ ("exited" | "crashed") => note(Body::Exited {
-            host,
-            how: w.rest(),
-            crash: word == "crashed",
-        }),
+        word @ ("exited" | "crashed") => {
+            let how = w.rest();
+            note(Body::Exited {
+                host,
+                crash: word == "crashed",
+                success: how.ends_with("exit status 0"),
+                how,
+            })
+        }
         word @ ("stopped" | "released") => {
             let step = if word == "stopped" {
                 StonithStep::Stopped

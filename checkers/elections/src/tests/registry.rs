@@ -1,16 +1,21 @@
 //! Tests of the list of checkers.
 use super::*;
-use crate::checker::Checker;
+use crate::checker::{Checker, Row};
 use crate::facts::fact;
 use crate::findings::Findings;
 use crate::state::State;
 use crate::{CheckerInfo, Judge, coverage};
 use splitbrain_core::plan::{FencingDevice, Storage};
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Event, Header};
 
 #[test]
 fn every_checker_applies_to_some_workload_under_its_own_name() {
-    for checker in crate::CHECKERS {
+    for checker in crate::checkers() {
+        let own_rows = |header: &Header| {
+            let rows = crate::rows_of(header, Sources::of(&header.plan)).into_iter();
+            rows.filter(|row| row.checker.name == checker.name).collect::<Vec<_>>()
+        };
         let header = Workload::ALL
             .map(asked)
             .into_iter()
@@ -33,11 +38,9 @@ fn every_checker_applies_to_some_workload_under_its_own_name() {
                 header.plan.script = vec![serde_json::from_value(step).unwrap()];
                 header
             }))
-            .find(|header| (checker.applies)(header));
+            .find(|header| !own_rows(header).is_empty());
         let header = header.expect(checker.name);
-        let mut checkers = vec![*checker];
-        checkers.extend(crate::JOB_CHECKERS.iter().filter(|job| (job.applies)(&header)));
-        let mut judge = Judge::with(State::new(header), &checkers);
+        let mut judge = Judge::with(State::new(header.clone()), &own_rows(&header));
         history("5 s1 witness alone; 10 n1 elected 1/1")
             .iter()
             .for_each(|event| judge.process_event(event));
@@ -79,7 +82,7 @@ impl Checker for OneElection {
 
 #[test]
 fn a_new_checker_is_one_module_and_one_entry() {
-    let mut judge = Judge::with(State::new(header()), &[coverage::CHECKER, ONE_ELECTION]);
+    let mut judge = Judge::with(State::new(header()), &[coverage::CHECKER, ONE_ELECTION].map(Row::of));
     assert_eq!(judge.end_of_history_checkers(), ["coverage"]);
     let mut found = Vec::new();
     for event in history("10 n1 elected 1/1; 20 n2 elected 2/1; 30 phase end") {
@@ -95,8 +98,8 @@ fn a_new_checker_is_one_module_and_one_entry() {
 #[test]
 fn checkers_apply_to_what_is_there() {
     let all = |header: &Header| -> Vec<&str> {
-        let applicable = crate::CHECKERS.iter().filter(|checker| (checker.applies)(header));
-        applicable.map(|checker| checker.name).collect()
+        let rows = crate::rows_of(header, Sources::of(&header.plan));
+        rows.iter().map(|row| row.checker.name).collect()
     };
     let applies = |header: &Header, checker| all(header).contains(&checker);
     let mut other = header();
@@ -132,4 +135,14 @@ fn checkers_apply_to_what_is_there() {
         .map(|v| &v.checker[..])
         .collect();
     assert_eq!(undecided, ["coverage"]);
+}
+
+#[test]
+fn the_invariants_of_a_database_are_judged() {
+    let mut header = clients::client_header(serde_json::json!({}));
+    header.plan.deploy.invariants = serde_json::from_value(serde_json::json!({"a": "SELECT 1"})).unwrap();
+    assert_eq!(
+        verdict(&header, "invariants", "10 phase end").validity,
+        Validity::Unknown
+    );
 }

@@ -24,7 +24,7 @@ use splitbrain_core::{Guarantee, Nanos, Validity, Verdict};
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
     about: "no two turns overlap",
-    applies: |header| header.plan.shape().is_turns(),
+    applies: |_| true,
     new: || Box::new(AtEnd(alone)),
 };
 
@@ -72,8 +72,8 @@ fn alone(state: &State) -> Verdict {
         found.search(key, &turns, &locks, state);
     }
     // An invariant judges the turns that the run causes with its load, but none of those that it only observes.
-    let is_judged_by_data = !deploy.invariants.is_empty() && (deploy.load.is_some() || !state.shape.has_job_lines());
-    let has_other_checks = deploy.period.is_some() || state.shape.has_jobs() || is_judged_by_data;
+    let is_judged_by_data = !deploy.invariants.is_empty() && (deploy.load.is_some() || state.sources.start().is_none());
+    let has_other_checks = deploy.period.is_some() || state.sources.job.is_some() || is_judged_by_data;
     let why = match deploy.begin_pattern() {
         _ if judged > 0 => {
             let broken = found.proven;

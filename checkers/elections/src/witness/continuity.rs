@@ -21,6 +21,7 @@ use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::event::Position;
+use splitbrain_core::sources::Source;
 use splitbrain_core::witness::{LockChange, LockEvent};
 use splitbrain_core::{Anomaly, FaultKind, Guarantee, Nanos, Verdict};
 use std::collections::BTreeMap;
@@ -37,7 +38,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
             false => observe.elected.is_some() && observe.deposed.is_some(),
         };
         let plan = &header.plan;
-        plan.has_witnesses() && plan.shape().holders() == 1 && plan.deploy.judged_signal().is_some_and(shows_step_down)
+        plan.has_witnesses() && plan.deploy.judged_signal().is_some_and(shows_step_down)
     },
     new: || Box::new(AtEnd(judge)),
 };
@@ -55,12 +56,7 @@ fn end_of(reign: &ReignInterval) -> Nanos {
 }
 
 fn gaps<'a>(lock: &'a ElectionLock<'a>, state: &'a State) -> Vec<Gap<'a>> {
-    let line_delay = state
-        .header
-        .plan
-        .deploy
-        .judged_signal()
-        .map_or(Nanos::ZERO, Observe::line_delay);
+    let line_delay = state.sources.line_delay;
     let mut newest = BTreeMap::new();
     let gap = |after: &'a Hold<'a>| {
         let server = after.grant.server;
@@ -155,7 +151,7 @@ impl Gap<'_> {
             sentence(granted, host, again),
         ];
         let mut found = tell(GUARANTEE, title, story);
-        found.explanation.push(match state.header.plan.deploy.judged_signal().is_some_and(Observe::is_sampled) {
+        found.explanation.push(match state.sources.claim == Some(Source::Status) {
             true => format!(
                 "Each sample of its status showed {host} as the leader. Unless it stepped down between two samples, \
                  it did not notice that another replica could have led."

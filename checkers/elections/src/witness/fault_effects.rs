@@ -10,7 +10,7 @@ use splitbrain_core::{Action, Name, Nanos};
 /// Returns a fault of a scenario that moved the clocks of lock servers ahead, if each election lock has outlasted it.
 pub(crate) fn idle_clock_jump(state: &State) -> Option<&LoggedFault> {
     let plan = &state.header.plan;
-    let is_scenario = plan.awaits_takeover() && plan.has_episodes() && state.shape.has_leaders();
+    let is_scenario = plan.awaits_takeover() && plan.has_episodes() && state.sources.leader.is_some();
     let is_jump = |fault: &&LoggedFault| matches!(fault.action, Action::Clock { skew, .. } if skew.offset.0 > 0);
     let mut jumps = state
         .fault_log
@@ -19,7 +19,8 @@ pub(crate) fn idle_clock_jump(state: &State) -> Option<&LoggedFault> {
         .filter(|fault| is_scenario && is_jump(fault));
     jumps.find(|jump| {
         let locks = election_locks(state);
-        let elects = |grant: &&Grant| !state.shape.is_single() || locks.iter().any(|lock| lock.key == grant.key());
+        let elects =
+            |grant: &&Grant| !state.sources.has_one_leader() || locks.iter().any(|lock| lock.key == grant.key());
         let mut grants = state.grants.grants().iter().filter(elects);
         let has_outlasted = |grant: &Grant| {
             jump.action.hosts().contains(&grant.server)

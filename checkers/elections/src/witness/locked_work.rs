@@ -24,6 +24,7 @@ use splitbrain_analysis::activity::Line;
 use splitbrain_analysis::grants::Grant;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
+use splitbrain_core::sources::Source;
 use splitbrain_core::witness::{LockChange, LockEvent};
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,9 +35,7 @@ const CONFIRMATION: Nanos = Nanos::millis(500);
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: GUARANTEE.name(),
     about: "no replica works while the lock server names another holder",
-    applies: |header| {
-        header.plan.has_witnesses() && header.plan.deploy.has_work() && header.plan.shape().holders() == 1
-    },
+    applies: |header| header.plan.has_witnesses(),
     new: || Box::new(AtEnd(judge)),
 };
 
@@ -152,7 +151,8 @@ impl Trespass<'_> {
         };
         let mut reigns = state.beliefs.reigns().iter();
         // A witness that polls can miss a short grant.
-        let has_claimed = !state.shape.follows_writes() && reigns.any(|reign| self.is_of_process(reign, state));
+        let has_claimed =
+            state.sources.reign != Some(Source::Write) && reigns.any(|reign| self.is_of_process(reign, state));
         !has_claimed && self.grants.iter().all(is_only_holder)
     }
 

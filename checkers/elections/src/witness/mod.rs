@@ -18,7 +18,11 @@ use splitbrain_analysis::election_locks::{ElectionLock, Hold, NEAR, began, find}
 use splitbrain_core::{Guarantee, Name, Verdict};
 
 fn election_locks(state: &State) -> Vec<ElectionLock<'_>> {
-    find(&state.grants, state.beliefs.reigns(), state.plan_shape.is_single())
+    find(
+        &state.grants,
+        state.beliefs.reigns(),
+        state.plan_sources.has_one_leader(),
+    )
 }
 
 /// Returns the number of servers that must agree on the holder of `lock`.

@@ -19,7 +19,7 @@ use splitbrain_core::{Action, Anomaly, Guarantee, Nanos, Verdict};
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::StepDown.name(),
     about: "a leader steps down while all servers of its lock are down",
-    applies: |header| header.plan.awaits_takeover() && header.plan.has_witnesses() && header.plan.shape().has_leaders(),
+    applies: |header| header.plan.awaits_takeover() && header.plan.has_witnesses(),
     new: || Box::new(AtEnd(judge)),
 };
 

@@ -227,6 +227,7 @@ impl Worker {
                 process: exit.process,
                 incarnation: exit.incarnation,
                 how: exit.exit_reason,
+                is_success: exit.is_success,
             });
         }
     }

@@ -193,6 +193,7 @@ fn receive(socket: &OwnedFd, replies: &Sender<Report>, endings: &Sender<ProcessE
                 process: exit.process,
                 incarnation: exit.incarnation,
                 exit_reason: exit.exit_reason,
+                is_success: exit.is_success,
             })),
             answer => drop(replies.send(answer)),
         }

@@ -385,6 +385,7 @@ impl AgentConnection {
                 process,
                 incarnation: running.incarnation,
                 exit_reason: format!("lost the connection to the host: {reason}"),
+                is_success: false,
                 is_host_lost: true,
             });
         }
@@ -462,12 +463,14 @@ impl AgentConnection {
                 process,
                 incarnation,
                 how,
+                is_success,
             }) => {
                 let ending = ProcessExit {
                     host: self.host,
                     process,
                     incarnation,
                     exit_reason: how,
+                    is_success,
                     is_host_lost: false,
                 };
                 self.process_exited(&mut state, ending);

@@ -229,6 +229,7 @@ fn an_exit_is_reported_after_the_complete_log() {
         process: "toy".into(),
         incarnation: 1,
         how: "exit status 3".into(),
+        is_success: false,
     });
     proto::send_data(&mut rig.agent, first_stream + 2, b"cannot go on\n").unwrap();
     rig.synchronize();

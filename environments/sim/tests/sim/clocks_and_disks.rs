@@ -238,6 +238,7 @@ fn a_failing_sync_ends_its_process_and_keeps_synced_records() {
                     host: name("n1"),
                     how: "member: fdatasync: input/output error".to_string(),
                     crash: true,
+                    success: false,
                 }
         });
         assert!(ended, "seed {seed}");

@@ -474,6 +474,9 @@ declare_events! {
             /// lost.
             #[serde(default, skip_serializing_if = "std::ops::Not::not")]
             crash: bool,
+            /// `true` if the process exited with the status 0.
+            #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+            success: bool,
         },
         /// The runner stopped restarting a host, because its process crashed after each restart.
         Abandoned {

@@ -29,12 +29,17 @@ impl Event {
     /// Parses a line of a history.
     pub fn read_line(line: &[u8]) -> Result<Event, serde_json::Error> {
         let line: Line = serde_json::from_str(std::str::from_utf8(line).map_err(de::Error::custom)?)?;
+        let mut body = Body::deserialize(SeqDeserializer::new([line.f, line.value].into_iter()))?;
+        if let Body::Exited { how, success, .. } = &mut body {
+            // Histories without the key `success` have the status only in the text: `PROCESS: STATUS: LAST LINES`.
+            *success |= how.split(": ").nth(1) == Some("exit status 0");
+        }
         Ok(Event {
             index: line.index,
             time: line.time,
             process: line.process,
             kind: line.kind,
-            body: Body::deserialize(SeqDeserializer::new([line.f, line.value].into_iter()))?,
+            body,
             error: line.error,
         })
     }

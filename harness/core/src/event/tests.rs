@@ -100,3 +100,20 @@ fn a_line_without_a_field_of_its_event_is_an_error() {
     let line = br#"{"index":0,"time":5,"process":"c1","type":"info","f":"job","value":{"host":"c1","line":"x"}}"#;
     assert!(Event::read_line(line).unwrap_err().to_string().contains("`key`"));
 }
+
+#[test]
+fn an_exit_without_the_key_success_has_its_status_in_the_text() {
+    for (keys, expected) in [
+        (r#""how":"ended","success":true"#, true),
+        (r#""how":"program: exit status 0""#, true),
+        (r#""how":"program: exit status 0: done""#, true),
+        (r#""how":"program: exit status 1: its child: exit status 0""#, false),
+    ] {
+        let line = r#"{"index":0,"time":0,"process":"c1","type":"info","f":"exited","value":{"host":"c1",KEYS}}"#;
+        let event = Event::read_line(line.replace("KEYS", keys).as_bytes()).unwrap();
+        assert!(
+            matches!(event.body, Body::Exited { success, .. } if success == expected),
+            "{keys}"
+        );
+    }
+}

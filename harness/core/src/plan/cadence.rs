@@ -1,6 +1,7 @@
 //! How often a run looks at an observed program. The intervals follow its failure timeout.
 use super::Plan;
 use crate::Nanos;
+use crate::sources::{Cadence, Source, Sources};
 use crate::speed::Speed;
 
 /// With a shorter timeout, a run has few quiet periods, and is always watched closely.
@@ -38,11 +39,18 @@ impl Plan {
 
     /// Returns the time between two samples of a status page beside a stable leader, if it may exceed the usual one.
     pub fn quiet_sampling(&self) -> Option<Nanos> {
+        let sources = Sources::of(self);
         // Effects count each reign, and reigns of keys or jobs can be short beside a stable one.
-        let needs_all_reigns = self.deploy.effects.is_some() || !self.shape().is_single() || self.shape().has_jobs();
-        let signal = self.deploy.judged_signal()?;
+        let needs_all_reigns = self.deploy.effects.is_some() || !sources.has_one_leader() || sources.job.is_some();
+        let has_default_rate = sources.claim == Some(Source::Status) && sources.interval == Nanos::ZERO;
         let interval = Nanos(self.heartbeat()?.0 / 6).min(Nanos::millis(500));
-        (signal.is_sampled() && signal.interval.is_none() && !needs_all_reigns).then_some(interval)
+        (has_default_rate && !needs_all_reigns).then_some(interval)
+    }
+
+    /// Returns `true` if nothing is judged between two ticks, so that the run skips its waits in long steps.
+    pub fn skips_waits(&self) -> bool {
+        let sources = Sources::of(self);
+        sources.cadence == Cadence::Ticks && sources.leader.is_none()
     }
 
     /// Returns the failure timeout, if it is long and the run skips idle time.
@@ -62,7 +70,7 @@ impl Plan {
     /// Returns the factor by which the runner asks the observers less often than usual. A discovery run gets its lines
     /// without a request.
     pub fn request_factor(&self) -> u32 {
-        match self.skips_time() && self.deploy.judged_signal().is_some_and(|signal| signal.survey) {
+        match self.skips_time() && self.deploy.is_discovery() {
             true => DISCOVERY_FACTOR,
             false => self.polling_factor(),
         }

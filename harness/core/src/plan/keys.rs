@@ -415,6 +415,6 @@ mod tests {
         let plan = flags.over(file.over(Plan::new("raft", Default::default())));
         assert_eq!((plan.nodes, plan.seed, plan.options.len()), (0, Some(1), 2));
         assert_eq!((plan.faults.kinds.len(), plan.faults.every), (1, Nanos::secs(9)));
-        assert_eq!(plan.clone().shape().holders(), 2);
+        assert_eq!(crate::sources::Sources::of(&plan).holders, 2);
     }
 }

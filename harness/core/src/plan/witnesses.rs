@@ -1,6 +1,7 @@
 //! Which lock servers a run asks, and what it may change in them.
 use super::{Placement, Plan, Subject};
 use crate::environment::Isolation;
+use crate::sources::Sources;
 
 impl Plan {
     /// Returns `true` if the observers of the servers look for lock servers, and ask them.
@@ -8,7 +9,7 @@ impl Plan {
         let deploy = &self.deploy;
         let table = self.deploy.witness.as_ref();
         // A discovery run does not know yet which hosts are the candidates.
-        let has_servers = deploy.has_candidates() || deploy.judged_signal().is_some_and(|signal| signal.survey);
+        let has_servers = deploy.has_candidates() || deploy.is_discovery();
         // A machine can run servers that have nothing to do with the plan.
         let is_default = has_servers && self.placement() != Placement::AttachedMachines;
         self.subject() == Subject::ObservedProgram && table.map_or(is_default, |table| table.enabled != Some(false))
@@ -37,7 +38,7 @@ impl Plan {
         let has_prefix = self.deploy.witness.as_ref().is_some_and(|keys| keys.prefix.is_some());
         if !self.has_witnesses() {
             Some("a witness: use a program with the table observe, and a lock server that [deploy.witness] allows")
-        } else if !self.shape().has_leaders() {
+        } else if Sources::of(self).leader.is_none() {
             Some("an election, because it ends no lock of a job: add elected or work to the table observe")
         } else if self.placement().is_attached() && !has_prefix {
             Some("to know which locks of an attached server it may end: set prefix in [deploy.witness]")

@@ -2,6 +2,7 @@
 use super::{Placement, Plan, Subject};
 use crate::Nanos;
 use crate::deploy::has_group;
+use crate::sources::Sources;
 use crate::writes::WriteFault;
 
 /// Shortest default of the key `idle`.
@@ -10,13 +11,9 @@ const MIN_IDLE: Nanos = Nanos::secs(2);
 impl Plan {
     /// Returns how long a replica leads after its last accepted write, if writes are the only signal.
     pub fn write_idle(&self) -> Nanos {
-        let timeout = if self.shape().has_leaders() {
-            self.deploy.failure_timeout
-        } else {
-            None
-        };
-        let idle = self.deploy.judged_signal().and_then(|signal| signal.idle);
-        idle.unwrap_or(MIN_IDLE.max(timeout.unwrap_or_default()))
+        let sources = Sources::of(self);
+        let timeout = sources.leader.and(self.deploy.failure_timeout);
+        sources.idle.unwrap_or(MIN_IDLE.max(timeout.unwrap_or_default()))
     }
 
     /// Returns `true` if the writes of different replicas must follow the order of their reigns.
@@ -25,7 +22,7 @@ impl Plan {
         let patterns = self.deploy.write_patterns();
         // Without reigns, only tokens have an order.
         let has_order = self.deploy.shape.is_none() || patterns.iter().all(|pattern| has_group(pattern, "token"));
-        self.shape().holders() == 1 && has_order && patterns.iter().any(is_ordered)
+        Sources::of(self).holders == 1 && has_order && patterns.iter().any(is_ordered)
     }
 
     /// Returns what this plan lacks for the fault of a write.
@@ -35,7 +32,7 @@ impl Plan {
             Some("the key writes in the table observe")
         } else if !matches!(self.placement(), Sandbox | Containers | ComposeProject) {
             Some("hosts that the run creates in local, docker or compose")
-        } else if !self.shape().has_job_writes() && (fault == WriteFault::LostAnswer || !self.orders_writes()) {
+        } else if !Sources::of(self).has_job_writes && (fault == WriteFault::LostAnswer || !self.orders_writes()) {
             Some("the group (?P<job>...) in observe.writes, to recognize a repeated write")
         } else {
             None
@@ -56,8 +53,7 @@ impl Plan {
 
     /// Returns `true` if the history gets the requests of the replicas, without their values.
     pub fn records_steps(&self) -> bool {
-        let is_discovery = self.deploy.judged_signal().is_some_and(|signal| signal.survey);
-        !is_discovery && self.deploy.has_candidates() && self.obstacle_to_steps().is_none()
+        !self.deploy.is_discovery() && self.deploy.has_candidates() && self.obstacle_to_steps().is_none()
     }
 
     /// Returns `true` if a run sees what the replicas say about their leadership, and nothing that they do.
@@ -65,7 +61,8 @@ impl Plan {
         let deploy = &self.deploy;
         let has_clients = deploy.has_clients() || self.workload == super::Workload::Register;
         let has_data = deploy.effects.is_some() || deploy.workload.is_some() || has_clients;
-        let has_deeds = has_data || deploy.has_work() || self.shape().has_jobs() || deploy.signal_outlives_program();
+        let sources = Sources::of(self);
+        let has_deeds = has_data || sources.work.or(sources.job).is_some() || deploy.signal_outlives_program();
         self.subject() == Subject::ObservedProgram
             && !has_deeds
             && deploy.shape.is_none()

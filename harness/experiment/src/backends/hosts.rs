@@ -72,8 +72,7 @@ impl RunStartInput<'_> {
             HostRole::Server
         };
         // The requests of an attached program have real data, and its connections are older than the tap.
-        let is_discovery =
-            deploy.judged_signal().is_some_and(|signal| signal.survey) && !self.plan.placement().is_attached();
+        let is_discovery = deploy.is_discovery() && !self.plan.placement().is_attached();
         let has_patterns = !deploy.write_patterns().is_empty() || deploy.begin_pattern().is_some();
         let has_taps = is_discovery || has_patterns || self.plan.records_steps();
         let hosts = self.header.hosts.iter().filter(|host| host.role == role && has_taps);

@@ -19,7 +19,7 @@ pub(super) fn settings(plan: &Plan) -> Result<Option<Settings>, Error> {
     }
     let mut settings = Settings::new(names, &deploy.answers).map_err(failure)?;
     // `init` adds a stand-in by itself, and must also work on a kernel that allows none.
-    settings.is_optional = deploy.judged_signal().is_some_and(|signal| signal.survey) && names == ["*.*"];
+    settings.is_optional = deploy.is_discovery() && names == ["*.*"];
     Ok(Some(settings))
 }
 

@@ -125,7 +125,7 @@ impl Registry {
 
     /// Returns the names of all checkers, in the order of their verdicts.
     pub fn checker_names(&self) -> Vec<&str> {
-        let built_in = splitbrain_elections::CHECKERS.iter().map(|checker| checker.name);
+        let built_in = splitbrain_elections::checkers().map(|checker| checker.name);
         built_in.chain(self.checkers.iter().map(|own| own.name())).collect()
     }
 

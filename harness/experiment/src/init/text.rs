@@ -2,6 +2,7 @@
 use super::document::Document;
 use super::{Discovery, outside, quorum};
 use crate::plans::plan_text::scale_default_times;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::time::format_exact;
 use splitbrain_core::turns::WorkShape;
 use splitbrain_core::{Environment, FaultKind, Nanos, Plan};
@@ -31,8 +32,8 @@ const MAX_DROPPED: usize = 5;
 impl Discovery {
     /// Returns the text of a plan that tests the program of `draft`. The plan will be stored in `folder`.
     pub fn plan_text(&self, draft: &Plan, folder: &Path) -> String {
-        let plan_is_once = self.plan(draft).shape().is_once();
         let mut plan = with_relative_paths(self.plan(draft), folder);
+        let plan_is_once = Sources::of(&plan).cadence == Cadence::Once;
         let timeout = plan.deploy.failure_timeout.take();
         let has_faults = has_own_faults(draft);
         let role = if self.is_server { "server" } else { "candidate" };

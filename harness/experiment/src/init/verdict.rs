@@ -14,6 +14,7 @@ use splitbrain_core::calendar::TickStep;
 use splitbrain_core::deploy::{Deploy, Observation, SYSTEM_NAME};
 use splitbrain_core::event::{Process, RunPhase};
 use splitbrain_core::secrets::Secrets;
+use splitbrain_core::sources::Sources;
 use splitbrain_core::writes::{SampledRequest, WriteEvent};
 use splitbrain_core::{
     Body, Environment, Event, Guarantee, Header, Kind, Name, Nanos, Plan, Token, UnsolicitedEvent, Validity, Verdict,
@@ -79,7 +80,10 @@ fn has_own_proof(text: &str, header: &Header) -> bool {
     let written = plan_file::parse(text);
     let deploy = &header.plan.deploy;
     let has_invariants = written.is_ok_and(|plan| !plan.deploy.invariants.is_empty());
-    has_invariants || deploy.period.is_some() || deploy.begin_pattern().is_some() || header.plan.shape().has_jobs()
+    has_invariants
+        || deploy.period.is_some()
+        || deploy.begin_pattern().is_some()
+        || Sources::of(&header.plan).job.is_some()
 }
 
 /// Returns the header of a run that has only the replicas of the plan, so that it needs no file and no server.

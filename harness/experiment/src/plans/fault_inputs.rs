@@ -4,6 +4,7 @@ use splitbrain_adapter::{ParticipantKind, System};
 use splitbrain_core::plan::{Placement, Subject, Workload};
 use splitbrain_core::point::{CALLS_VARIABLE, Call, REACHED_LINE, RECORDED_CALLS_VARIABLE};
 use splitbrain_core::script::{Condition, Trigger};
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Environment, Guarantee, Header, Holds, HostRole, Plan, ProcessSpec};
 use splitbrain_live::LogPattern;
 use splitbrain_search::Strategy;
@@ -115,7 +116,7 @@ pub fn obstacle_to_standby_check(plan: &Plan, system: &dyn System) -> Option<&'s
         .any(|host| host.role == HostRole::Candidate && host.accepts_operations);
     if !has_candidates || hosts.iter().all(|host| host.role != HostRole::Server) {
         Some("it kills all candidates but one, so it needs candidates with separate servers")
-    } else if !plan.shape().is_single() {
+    } else if !Sources::of(plan).has_one_leader() {
         Some("it needs one leader for the whole cluster, and this plan has keys, holders or only jobs")
     } else if plan.subject() == Subject::Database {
         Some("only the clients show who leads, and they have stopped by then")

@@ -2,7 +2,7 @@
 use crate::error::Error;
 use splitbrain_core::deploy::{Deploy, DeployedProgram, Observe, SYSTEM_NAME};
 use splitbrain_core::machines::process_of_unit;
-use splitbrain_core::shape::has_key_group;
+use splitbrain_core::sources::has_key_group;
 use splitbrain_core::{Environment, FaultKind, HostRole, Nanos, Plan};
 use splitbrain_nemesis::host_support;
 use std::collections::BTreeSet;

@@ -16,6 +16,7 @@ use splitbrain_core::escape::escape_json;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::history::{Build, History};
 use splitbrain_core::plan::Subject;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::{Anomaly, Body, Environment, Event, Header, HostRole, Name, Validity, Verdict, verdict};
 use splitbrain_host::isolation::is_real_root_user;
 use splitbrain_nemesis::Platform;
@@ -203,9 +204,9 @@ impl Run {
         self.failure()?;
         let History { header, events, .. } = &self.history;
         let readings = schedule::ambiguity(&header.plan.deploy)?;
-        let shape = header.plan.shape();
+        let sources = Sources::of(&header.plan);
         let mut log = TickLog::default();
-        events.iter().for_each(|event| log.apply_event(event, shape));
+        events.iter().for_each(|event| log.apply_event(event, sources));
         let has_crash = events
             .iter()
             .any(|event| matches!(event.body, Body::Exited { crash: true, .. }));
@@ -225,12 +226,12 @@ impl Run {
     fn has_seen_no_signal(&self) -> bool {
         let History { header, events, .. } = &self.history;
         let is_ready = |host| events.iter().any(|event| event.body == Body::Ready { host });
-        let follows_writes = header.plan.shape().follows_writes();
+        let sources = Sources::of(&header.plan);
         let has_other_cause = |event: &Event| {
             let is_long_stall =
                 matches!(event.body, Body::Stalled { duration } if duration > header.plan.hosts.dead_man);
             is_long_stall
-                || (follows_writes && event.write().is_some_and(|(_, write)| write.is_accepted()))
+                || (sources.reign == Some(Source::Write) && event.write().is_some_and(|(_, write)| write.is_accepted()))
                 || matches!(
                     event.body,
                     Body::Elected { .. }
@@ -240,7 +241,7 @@ impl Run {
                         }
                 )
         };
-        header.plan.deploy.judged_signal().is_some()
+        sources.claim != Some(Source::Protocol)
             && header
                 .hosts
                 .iter()
@@ -259,8 +260,8 @@ impl Run {
         };
         let mut events = self.history.events.iter();
         let end = events.find(|event| matches!(event.body, Body::Exited { .. } | Body::Fault(_)));
-        matches!(end.map(|event| &event.body), Some(Body::Exited { host, how, .. })
-            if self.failure().is_some() && how.contains("exit status 0") && has_replica(&self.history.header, *host))
+        matches!(end.map(|event| &event.body), Some(Body::Exited { host, success: true, .. })
+            if self.failure().is_some() && has_replica(&self.history.header, *host))
     }
 
     fn explain_failure(&self, why: &str) -> Vec<String> {

@@ -23,6 +23,7 @@ use splitbrain_core::event::Kind;
 use splitbrain_core::plan::Placement;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::secrets::{PlanSecrets, Secrets};
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Body, Event, FaultBypass, Generator, Header, Plan, World};
 use splitbrain_elections::Judge;
 use splitbrain_nemesis::Nemesis;
@@ -419,9 +420,9 @@ impl Recording<'_> {
         let mut steps = RunSteps::new(header);
         let judge = RefCell::new(self.stop_on_violation.then(|| Judge::new(header.clone())));
         let reason = RefCell::new(None);
-        let shape = header.plan.shape();
+        let sources = Sources::of(&header.plan);
         let watch = |event: &Event| {
-            if shape.started_job(&event.body).is_some() {
+            if sources.started_job(&event.body).is_some() {
                 (self.report)(Progress::JobStarted);
             }
             if let Some(judge) = judge.borrow_mut().as_mut() {

@@ -1,5 +1,6 @@
 //! Writes the phases and the faults of a run to the debug log, with what the run waits for.
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::{Body, Event, Header, Name};
 use tracing::debug;
 
@@ -15,18 +16,18 @@ impl RunSteps {
     pub(crate) fn new(header: &Header) -> RunSteps {
         let hosts = header.hosts.iter().filter(|host| host.accepts_operations);
         let deploy = &header.plan.deploy;
-        let shape = header.plan.shape();
+        let sources = Sources::of(&header.plan);
         let mut programs = deploy.server.iter().chain([&deploy.candidate]);
         RunSteps {
             unready: hosts.map(|host| host.name).collect(),
-            goals: match (shape.has_leaders(), deploy.has_work()) {
-                _ if shape.is_once() => ["nothing", "the end of each start"],
-                (false, _) => ["the first jobs", "the next job"],
-                (true, true) => [
+            goals: match (sources.leader, sources.work) {
+                _ if sources.cadence == Cadence::Once => ["nothing", "the end of each start"],
+                (None, _) => ["the first jobs", "the next job"],
+                (Some(_), Some(_)) => [
                     "the first leader",
                     "a leader on which all hosts agree, and that works alone",
                 ],
-                (true, false) => ["the first leader", "a leader on which all hosts agree"],
+                (Some(_), None) => ["the first leader", "a leader on which all hosts agree"],
             },
             cause: match programs.any(|program| program.setup.is_some() || program.ready.is_some()) {
                 true => ", which needs the success of the commands setup and ready",

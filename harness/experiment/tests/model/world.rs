@@ -164,6 +164,7 @@ impl Cluster {
                     host,
                     how: "program: exit status 0".into(),
                     crash: true,
+                    success: true,
                 });
                 self.agenda.add(Nanos::millis(100), Task::Emit(event));
             }

@@ -10,7 +10,7 @@ use splitbrain_analysis::timeline::{Effect, Impact, Impacts, Place, notice_time}
 use splitbrain_core::belief::{ReignEndReason, ReignInterval};
 use splitbrain_core::failover::separates;
 use splitbrain_core::impairment::Impairment;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::{Action, Anomaly, Body, Event, Guarantee, HostRole, Name, Nanos, Plan, Validity};
 use std::collections::BTreeMap;
@@ -47,7 +47,7 @@ impl Times for ReignInterval {
 pub(super) struct Course<'a> {
     pub run: &'a Run<'a>,
     pub plan: &'a Plan,
-    pub shape: LeaderShape,
+    pub sources: Sources,
     /// The failure timeout.
     pub lease: Nanos,
     /// The time that a running leader may need to notice its loss.
@@ -102,13 +102,13 @@ impl<'a> Course<'a> {
         reigns: &'a [ReignInterval],
     ) -> Course<'a> {
         let header = run.header;
-        let shape = header.plan.shape();
+        let sources = Sources::of(&header.plan);
         let end = run.events.last().map_or(Nanos::ZERO, |event| event.time);
         let mut caught_steps = CaughtSteps::default();
         let mut steps = BTreeMap::<_, Vec<StepEvent>>::new();
         let mut starts = Vec::new();
         for event in run.events {
-            caught_steps.apply_event(event, shape);
+            caught_steps.apply_event(event, sources);
             match &event.body {
                 Body::Step(host, step) => steps.entry(*host).or_default().push(step.as_ref().clone()),
                 Body::Started { host, .. } => starts.push((*host, event.time)),
@@ -132,17 +132,17 @@ impl<'a> Course<'a> {
         let role = roles.into_iter().find(|role| with_role(*role).next().is_some());
         let activity = Activity::of(header, events, faults);
         let impacts = Impacts::new(header, faults, grants);
-        let locks = election_locks::find(grants, reigns, shape.is_single());
+        let locks = election_locks::find(grants, reigns, sources.has_one_leader());
         let mut verdicts = run.verdicts.iter();
         Course {
             run,
             plan: &header.plan,
-            shape,
+            sources,
             lease: header.failure_timeout(),
             notice: notice_time(header),
             end,
             candidates: role.into_iter().flat_map(with_role).map(|host| host.name).collect(),
-            reigns: if shape.has_leaders() { reigns } else { &[] },
+            reigns: if sources.leader.is_some() { reigns } else { &[] },
             doubts_claims: verdicts.any(|verdict| verdict.checker == SIGNALS && verdict.validity == Validity::Unknown),
             work: work_times(run, &activity),
             jobs: activity.jobs.map(|jobs| jobs.runs).unwrap_or_default(),
@@ -186,7 +186,8 @@ impl<'a> Course<'a> {
     pub fn step_down(&self, reign: &ReignInterval) -> Option<Nanos> {
         let (at, reason) = reign.end.as_ref()?;
         let has_exited = matches!(self.run.events.get(at.index as usize)?.body, Body::Exited { .. });
-        (has_exited || (*reason != ReignEndReason::Died && !self.shape.follows_writes())).then_some(at.time)
+        (has_exited || (*reason != ReignEndReason::Died && self.sources.reign != Some(Source::Write)))
+            .then_some(at.time)
     }
 
     /// Returns the start of the process that `host` had at `time`.

@@ -64,7 +64,7 @@ pub(super) fn expire(course: &Course) -> bool {
     };
     lease(course).is_some()
         || (!grants.is_empty() && events.all(|(_, event)| !event.permanent))
-        || (course.shape.holders() == 1 && course.reigns.windows(2).any(has_expired))
+        || (course.sources.holders == 1 && course.reigns.windows(2).any(has_expired))
 }
 
 /// Returns `true` if the servers showed the election lock as free for the notice time before `time`.

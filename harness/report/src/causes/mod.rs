@@ -50,6 +50,7 @@ use course::{Course, SLACK};
 use matching::{Match, first_match};
 use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Anomaly, Environment, Guarantee, Severity};
 use terms::Terms;
@@ -85,7 +86,7 @@ impl Reading {
         let faults = FaultLog::from_events(run.events);
         let mut grants = GrantLog::default();
         run.events.iter().for_each(|event| grants.apply_event(event));
-        if run.header.plan.shape().is_keyed() {
+        if Sources::of(&run.header.plan).has_keys {
             let events = history_of_key(run, key);
             let reigns = Timeline::of(run.header, &events).reigns;
             return Reading::of_course(&Course::new(run, &faults, &grants, &events, &reigns), &found);
@@ -179,8 +180,8 @@ impl<'a> Judge<'a> {
             (Sign::NoQuorum, course.plan.deploy.quorum == Some(false)),
             (Sign::ChecksQuorum, members::checks_quorum(course)),
             (Sign::Vrrp, terms.stack.contains("keepalived")),
-            (Sign::WorkAtStart, course.shape.is_once()),
-            (Sign::JobEnds, course.shape.has_job_ends()),
+            (Sign::WorkAtStart, course.sources.cadence == Cadence::Once),
+            (Sign::JobEnds, course.sources.has_job_ends),
             (Sign::SerialNumbers, repetitions::first_number(course).is_some()),
             (Sign::Ticks, repetitions::may_be_ticks(course)),
             (Sign::MostRepeat, repetitions::repeat_mostly(course)),
@@ -217,7 +218,7 @@ impl<'a> Judge<'a> {
 
 /// A job or a turn does harm with its repetition, and an overlap of leaders from its start.
 fn is_before_faults(course: &Course, anomaly: &Anomaly) -> bool {
-    course.is_fault_free_until(if course.shape.has_leaders() {
+    course.is_fault_free_until(if course.sources.leader.is_some() {
         anomaly.from
     } else {
         anomaly.to
@@ -234,8 +235,8 @@ fn incidents<'a>(course: &Course<'a>, found: &NumberedAnomaly) -> Vec<Incident<'
     let clues = match anomaly.guarantee.family() {
         _ if is_about_lock(anomaly) => grants::of_request(course, anomaly).map(|clue| vec![clue]),
         _ if found.checker.parse::<WriteFault>().is_ok() => writes::of_order(course, found),
-        ExclusiveWork if course.shape.is_turns() => Some(turns::broken(course, anomaly)),
-        Exclusion | StepDown | ExclusiveWork if course.shape.has_leaders() => {
+        ExclusiveWork if course.sources.turn.is_some() => Some(turns::broken(course, anomaly)),
+        Exclusion | StepDown | ExclusiveWork if course.sources.leader.is_some() => {
             return overlaps::incidents(course, anomaly);
         }
         ExactlyOnce | ExclusiveWork => match repetitions::incidents(course, anomaly) {

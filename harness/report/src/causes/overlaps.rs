@@ -7,6 +7,7 @@ use super::course::{Course, SLACK, Times};
 use super::{grants, members, requests};
 use splitbrain_analysis::timeline::Effect;
 use splitbrain_core::belief::ReignInterval as Reign;
+use splitbrain_core::sources::Source;
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
 
 /// Fewest units of work after a step-down that show more than the end of one unit.
@@ -17,7 +18,7 @@ pub(super) fn incidents<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Vec<Incid
     let mut incidents = Vec::new();
     let mut clues = Vec::new();
     let has_lock = course.has_lock() && !members::elect(course);
-    let is_trusted = !course.doubts_claims && !course.shape.has_only_writers();
+    let is_trusted = !course.doubts_claims && course.sources.leader != Some(Source::Write);
     for old in course
         .reigns
         .iter()
@@ -54,7 +55,7 @@ pub(super) fn both_orders(anomaly: &Anomaly) -> Vec<(Name, Name)> {
 
 /// The holders of a semaphore have rivals all the time, so only the one that was too many counts.
 fn first_rival<'a>(course: &Course<'a>, old: &Reign, anomaly: &Anomaly) -> Option<&'a Reign> {
-    let since = match course.shape.holders() {
+    let since = match course.sources.holders {
         1 => old.from(),
         _ => old.from().max(anomaly.from - SLACK),
     };
@@ -152,7 +153,7 @@ fn has_doubtful_start(course: &Course, reign: &Reign) -> bool {
     let is_beside = |other: &Reign| other.from() < reign.from() && reign.from() + SLACK < other.until();
     !course.hits(reign.host, reign.from(), reign.from()).is_empty()
         || is_resumed(course, reign)
-        || (course.shape.holders() == 1 && course.reigns.iter().any(is_beside))
+        || (course.sources.holders == 1 && course.reigns.iter().any(is_beside))
 }
 
 /// Returns `true` if `reign` began directly after a restart of a host that had led before.
@@ -176,7 +177,7 @@ fn intrusion<'a>(course: &Course<'a>, claim: &Reign, other: &Reign) -> Vec<Clue<
     };
     let settled = other.from() + SLACK;
     let is_undisturbed = course.hits(other.host, settled, elected.max(settled)).is_empty();
-    let is_rival_healthy = course.shape.holders() == 1 && settled <= elected + SLACK * 2 && is_undisturbed;
+    let is_rival_healthy = course.sources.holders == 1 && settled <= elected + SLACK * 2 && is_undisturbed;
     let clue = pair(course, Harm::Intrusion, claim, other)
         .note(Sign::RivalHealthy, is_rival_healthy)
         .note(Sign::Resumed, is_resumed(course, claim))

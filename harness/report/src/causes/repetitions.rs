@@ -32,7 +32,7 @@ pub(super) fn incidents<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Ve
     };
     let key = course.evidence(anomaly).into_iter().find_map(key_of)?;
     // If the program has a leader, the reigns tell more than the jobs.
-    let is_pool = course.has_lock() && !course.shape.has_leaders();
+    let is_pool = course.has_lock() && course.sources.leader.is_none();
     let runs = course.jobs.get(key).filter(|runs| is_pool && runs.len() > 1)?;
     // A counter that has gone back repeats all later numbers, whoever takes them.
     let previous = key.parse::<u64>().ok().and_then(|number| number.checked_sub(1));
@@ -73,7 +73,7 @@ fn repetition<'a>(course: &Course<'a>, key: &str, runs: &[JobRun]) -> Incident<'
         .measure(Figure::Lock, lock)
         .measure(Figure::Overlap, finished.map(|end| end - to))
         .note(Sign::StillRunning, is_running)
-        .note(Sign::BrokenOff, course.shape.has_job_ends() && finished.is_none())
+        .note(Sign::BrokenOff, course.sources.has_job_ends && finished.is_none())
         .note(Sign::Complete, was_complete)
         .note(Sign::Restarted, course.start_of(first.host, to + course.lease) > from)
         .note(Sign::BeganInFault, first_fault.is_some_and(|fault| fault < from))

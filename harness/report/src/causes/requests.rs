@@ -6,6 +6,7 @@ use super::clue::{Clue, Figure, Harm, Incident, Sign};
 use super::course::{Course, SLACK, Times};
 use super::grants;
 use splitbrain_analysis::steps::{StepCatch, second_change};
+use splitbrain_core::sources::Cadence;
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{Anomaly, FaultKind, Guarantee, Name, Nanos};
@@ -91,7 +92,7 @@ fn of_catch<'a>(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option
     let released = catch.released?.time;
     let is_involved = anomaly.hosts.contains(host);
     let soon = released - SLACK..=released + course.lease;
-    let has_leaders = course.shape.has_leaders();
+    let has_leaders = course.sources.leader.is_some();
     let harm = match anomaly.guarantee.family() {
         Recovery | Progress if caught.time <= anomaly.to => Harm::VacancyAfterStep,
         Exclusion | StepDown | ExclusiveWork if has_leaders && soon.contains(&anomaly.from) => Harm::OverlapAfterStep,
@@ -128,7 +129,7 @@ fn of_catch<'a>(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option
     let waiting = anomaly
         .hosts
         .iter()
-        .find(|other| *other != host && course.shape.is_turns());
+        .find(|other| *other != host && course.sources.turn.is_some());
     let passed = catch.passed.map(|(rival, _)| rival).filter(|rival| rival != host);
     clue.rival = passed.or(waiting.copied());
     clue.disturbance = Some(catch.fault.disturbance);
@@ -170,12 +171,12 @@ fn after_crash<'a>(course: &Course, mut clue: Clue<'a>, request: &StepEvent, ano
     };
     // A request that directly follows the claim may be its second half.
     let is_in_lock = clue.signs.contains(&Sign::StoppedInLock)
-        || course.shape.is_once()
+        || course.sources.cadence == Cadence::Once
         || (clue.signs.contains(&Sign::Permanent) && claim.is_some_and(|claim| claim.step != clue.earlier));
     let kept = claim.filter(|claim| is_in_lock && (!keep_failing || is_refused(claim)));
     if let Some(claim) = kept {
         clue.earlier.clone_from(&claim.step);
     }
-    clue.note(Sign::BeforeChange, second.is_some() && course.shape.has_leaders())
+    clue.note(Sign::BeforeChange, second.is_some() && course.sources.leader.is_some())
         .note(Sign::KeptClaim, kept.is_some())
 }

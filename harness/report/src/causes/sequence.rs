@@ -195,7 +195,8 @@ impl Sequence {
             (since..=anomaly.from + SLACK).contains(&time) && (first.is_some() || anomaly.hosts.contains(&host))
         };
         let family = anomaly.guarantee.family();
-        if family == Guarantee::OrderedEffects || (course.shape.is_turns() && family == Guarantee::ExclusiveWork) {
+        if family == Guarantee::OrderedEffects || (course.sources.turn.is_some() && family == Guarantee::ExclusiveWork)
+        {
             messages.extend(turns(course, anomaly));
         }
         let mut wins = Vec::new();
@@ -209,7 +210,7 @@ impl Sequence {
         }
         let is_repetition = family == Guarantee::ExactlyOnce;
         for event in course.evidence(anomaly).into_iter().filter(|_| is_repetition) {
-            let text = course.shape.started_job(&event.body).map(|key| match key {
+            let text = course.sources.started_job(&event.body).map(|key| match key {
                 "" => "takes its turn".into(),
                 key => format!("runs the job {key}"),
             });

@@ -4,6 +4,7 @@ use super::course::Course;
 use super::overlaps::both_orders;
 use super::requests;
 use splitbrain_core::calendar::{TickEvent, TickStep, TimeChange};
+use splitbrain_core::sources::Cadence;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Name, Nanos};
 
 pub(super) fn broken<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Incident<'a> {
@@ -54,7 +55,7 @@ fn tick(event: &Event) -> Option<&TickEvent> {
 pub(super) fn of_calendar<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Incident<'a>> {
     let evidence = *anomaly.evidence.first()? as usize..=*anomaly.evidence.last()? as usize;
     let events = course.run.events.get(evidence)?;
-    let first = events.first().filter(|_| course.shape.has_schedule())?;
+    let first = events.first().filter(|_| course.sources.cadence == Cadence::Ticks)?;
     let about = |harm, host| Clue::new(harm, host, first.time, first.time);
     let host = first.body.reporter()?;
     if anomaly.guarantee.family() == Guarantee::ExactlyOnce {

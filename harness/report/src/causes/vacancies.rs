@@ -13,7 +13,7 @@ use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
 pub(super) fn incident<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Incident<'a> {
     let time = anomaly.to;
     let mut clues = idleness(course, anomaly).unwrap_or_default();
-    if !course.has_lock() || course.shape.holders() > 1 || is_between_runs(course, time) {
+    if !course.has_lock() || course.sources.holders > 1 || is_between_runs(course, time) {
         return clues;
     }
     let lasts = |hold: &&Hold| began(hold.grant) <= time - course.notice && time - SLACK <= hold.grant.until();
@@ -94,7 +94,7 @@ fn blockade<'a>(course: &Course<'a>, Hold { grant, holder }: Hold, anomaly: &Ano
     let clue = Clue::new(Harm::Blockade, holder?, anomaly.from, to)
         .about(grant.key())
         .note(Sign::Session, is_session)
-        .note(Sign::KeptWorking, works && !course.shape.has_leaders());
+        .note(Sign::KeptWorking, works && course.sources.leader.is_none());
     Some(course.with_faults(clue, (time, time), time))
 }
 
@@ -127,7 +127,7 @@ fn idleness<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Incident<'a>> 
         .note(Sign::Leads, leads)
         .note(Sign::WorkStopped, has_ended)
         .note(Sign::Unready, is_unready);
-    let is_its_turn = leads || !course.shape.has_leaders();
+    let is_its_turn = leads || course.sources.leader.is_none();
     let until = if leads { last + course.lease } else { time };
     (is_its_turn && last <= anomaly.from + course.lease)
         .then(|| course.with_faults(clue, (last, until), time - course.notice))

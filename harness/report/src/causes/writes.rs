@@ -5,6 +5,7 @@ use crate::findings::NumberedAnomaly;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::belief::ReignInterval as Reign;
 use splitbrain_core::deploy::WriterRun;
+use splitbrain_core::sources::Source;
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Action, Anomaly, Body, Event, Name, Token};
 use std::collections::BTreeMap;
@@ -40,8 +41,8 @@ pub(super) fn of_order<'a>(course: &Course<'a>, found: &NumberedAnomaly) -> Opti
     });
     // Where only writes show the reigns, the late write itself begins one.
     let reign = course.reign_before(host, write.sent + SLACK);
-    let is_new =
-        reign.is_some_and(|reign| reign.from() >= before.sent) && !(has_old_token && course.shape.follows_writes());
+    let is_new = reign.is_some_and(|reign| reign.from() >= before.sent)
+        && !(has_old_token && course.sources.reign == Some(Source::Write));
     let mut clue = Clue::new(Harm::LateWrite, host, write.sent, write.ended)
         .beside(rival)
         .about(&write.kind)

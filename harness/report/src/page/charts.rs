@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use splitbrain_core::Nanos;
 use splitbrain_core::availability::leaderless_intervals;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::Sources;
 
 const WIDTH: f64 = 960.0;
 pub(super) const LEFT: f64 = 64.0;
@@ -20,20 +20,20 @@ pub(super) const RIGHT: f64 = 948.0;
 pub fn charts_section(run: &Run, timeline: &Timeline, with_failovers: bool) -> Markup {
     let (ops, what) = operations_to_chart(timeline);
     let bins = OperationBins::from_operations(timeline, &ops);
-    let shape = run.header.plan.shape();
-    if ops.is_empty() && !shape.has_leaders() {
+    let sources = run.sources();
+    if ops.is_empty() && sources.leader.is_none() {
         return Markup::default();
     }
     html! {
         section #availability aria-labelledby="availability-h" {
             h2 #availability-h { "Availability " @if !ops.is_empty() { "and latency " } "during faults" }
             @if !ops.is_empty() { (figures(&ops, what)) }
-            @if shape.has_leaders() { (leadership(timeline, shape)) }
+            @if sources.leader.is_some() { (leadership(timeline, sources)) }
             @if with_failovers { (failover_table(run, timeline)) }
             @let charts = html! {
                 @if !ops.is_empty() { (counts(timeline, &bins, what)) (latency(timeline, &bins, what)) }
-                @if shape.is_cluster() { (leaders(timeline)) }
-                @if shape.has_leaders() && shape.holders() == 1 && !timeline.outages.failovers.is_empty() {
+                @if sources.leader.is_some() && !sources.has_keys { (leaders(timeline)) }
+                @if !timeline.outages.failovers.is_empty() {
                     (failover_chart(timeline))
                 }
             };
@@ -70,7 +70,7 @@ fn figures(ops: &[&OperationSpan], what: &str) -> Markup {
     }
 }
 
-fn leadership(timeline: &Timeline, shape: LeaderShape) -> Markup {
+fn leadership(timeline: &Timeline, sources: Sources) -> Markup {
     let phase = timeline.phases.iter().find(|p| p.phase == RunPhase::Faults);
     let (from, to) = phase.map_or((Nanos::ZERO, timeline.end), |p| (p.from, p.to));
     let all = to.since(from).0;
@@ -95,7 +95,7 @@ fn leadership(timeline: &Timeline, shape: LeaderShape) -> Markup {
                 @let failovers = plural(n, "failover", "failovers");
                 (fact("failover p50", &median, &format!("max {max}, {failovers}{unmeasured}")))
             }
-            @if shape.is_single() && several > 0 {
+            @if sources.has_one_leader() && several > 0 {
                 (fact("possibly several leaders", &format_duration(Nanos(several)),
                     &format!("{share} of the faults phase", share = share(several, all))))
             }

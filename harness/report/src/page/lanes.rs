@@ -113,7 +113,7 @@ pub fn keys_section(keys: &Keys, timeline: &Timeline) -> Markup {
 pub fn jobs_section(run: &Run, timeline: &Timeline) -> Markup {
     let mut seen = BTreeSet::new();
     let mut columns = BTreeMap::<_, [BTreeSet<u32>; 2]>::new();
-    for jobs::JobStart { time, host, key } in jobs::starts(run.events, run.header.plan.shape()) {
+    for jobs::JobStart { time, host, key } in jobs::starts(run.events, run.sources()) {
         let is_repetition = !seen.insert(key);
         columns.entry(host).or_default()[usize::from(is_repetition)].insert(x(timeline, time) as u32);
     }

@@ -4,6 +4,7 @@ use crate::text::{format_count, format_duration, format_measurement, show_hidden
 use crate::{Run, verdict_text};
 use maud::{Markup, html};
 use splitbrain_core::deploy::SYSTEM_NAME;
+use splitbrain_core::sources::Source;
 use splitbrain_core::{Guarantee, Holds, Promise, Severity, Validity, Verdict};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,7 +122,7 @@ pub fn promises_section(run: &Run) -> Markup {
     html! {
         section #promises aria-labelledby="promises-h" {
             h2 #promises-h { "Promises and verdicts" }
-            @if run.header.plan.system == SYSTEM_NAME && run.header.plan.deploy.judged_signal().is_none() {
+            @if run.header.plan.system == SYSTEM_NAME && run.sources().claim == Some(Source::Protocol) {
                 p.quiet { "The candidates wrote to the storage host of this run, and not to a resource of their own." }
             }
             @if !run.header.belief_source.is_empty() {

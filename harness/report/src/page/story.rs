@@ -110,7 +110,7 @@ fn drawing<'a>(run: &Run, finding: &Finding, account: &Account<'a>) -> SvgTimeli
             .filter(|(_, write)| write.is_work())
             .map(|(host, _)| (host, event.time)),
     });
-    let work = work.chain(jobs::starts(shown, run.header.plan.shape()).map(|start| (start.host, start.time)));
+    let work = work.chain(jobs::starts(shown, run.sources()).map(|start| (start.host, start.time)));
     SvgTimeline {
         timeline,
         from,

@@ -199,6 +199,7 @@ fn unexpected_exit_is_a_state() {
         host: host(1),
         how: "member: exit status 1".into(),
         crash: false,
+        success: false,
     };
     lines
         .elected(10, 5, 1)
@@ -213,6 +214,7 @@ fn exit_during_a_disk_fault_is_not_a_problem() {
         host: host(1),
         how: "member: fdatasync: input/output error".into(),
         crash: false,
+        success: false,
     };
     let troubles = |disk| {
         let mut lines = Lines::default();

@@ -4,6 +4,7 @@ use splitbrain_core::Nanos;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::machines::UNREACHABLE;
 use splitbrain_core::replicas::REVISION_CONVERGENCE_TIMEOUT;
+use splitbrain_core::sources::{Cadence, Source};
 use splitbrain_core::world::START_WAIT_FACTOR;
 
 /// Real time for an action that the environment has begun. The environment has its own limits, and notices a lost host.
@@ -39,10 +40,10 @@ impl Loop<'_> {
     }
 
     pub(super) fn has_first_leader(&self) -> bool {
-        let shape = self.state.holders.shape();
+        let sources = self.state.holders.sources();
         // A candidate of the protocol can report only the reigns of its keys.
-        let has_leader = self.state.view.has_leader() || (shape.is_keyed() && self.state.holders.elections() > 0);
-        (has_leader || shape.is_once()) && self.requests.load_failure().is_none()
+        let has_leader = self.state.view.has_leader() || (sources.has_keys && self.state.holders.elections() > 0);
+        (has_leader || sources.cadence == Cadence::Once) && self.requests.load_failure().is_none()
     }
 
     /// Explains why the setup phase has timed out.
@@ -68,12 +69,15 @@ impl Loop<'_> {
                  listens on the address of its host"
             );
         }
+        let sources = self.state.holders.sources();
         match self.state.hosts_without_status().join(", ").as_str() {
-            "" if self.follows_writes() => format!("no request that matches writes was accepted within {limit}"),
-            "" if self.state.holders.shape().is_turns() => {
+            "" if sources.reign == Some(Source::Write) => {
+                format!("no request that matches writes was accepted within {limit}")
+            }
+            "" if sources.turn.is_some() => {
                 format!("no turn took place within {limit}: for rare turns, set period in [deploy]")
             }
-            "" if !self.state.holders.shape().has_leaders() => {
+            "" if sources.leader.is_none() => {
                 format!(
                     "no job ran within {limit}: for rare jobs, set schedule in [deploy], or increase the option \
                      recovery"
@@ -131,7 +135,7 @@ impl Loop<'_> {
             return false;
         }
         if self.state.holders.has_too_many_keys() && !is_ending {
-            self.fail(splitbrain_core::shape::too_many_keys());
+            self.fail(splitbrain_core::sources::too_many_keys());
             return true;
         }
         if !is_ending && self.calendar.as_ref().is_some_and(|calendar| calendar.is_under_way()) {

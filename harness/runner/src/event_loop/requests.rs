@@ -5,6 +5,7 @@
 
 use super::Loop;
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::{Body, Event, HostSpec, Name, Nanos, Op, Plan};
 use std::collections::BTreeSet;
 
@@ -34,12 +35,11 @@ pub(super) struct Requests {
 impl Requests {
     pub fn of(plan: &Plan, hosts: &[HostSpec]) -> Requests {
         let deploy = &plan.deploy;
-        let is_once = plan.shape().is_once();
+        let is_once = Sources::of(plan).cadence == Cadence::Once;
         let replicas = hosts.iter().filter(|host| host.accepts_operations);
         // The failure timeout of a discovery run only limits its waits.
-        let is_discovery = deploy.judged_signal().is_some_and(|signal| signal.survey);
         let timeout = match deploy.failure_timeout {
-            Some(timeout) if !is_discovery => timeout,
+            Some(timeout) if !deploy.is_discovery() => timeout,
             _ => Nanos::ZERO,
         };
         let gap = Nanos(timeout.0 / ROUNDS).max(MIN_LOAD_GAP);

@@ -5,6 +5,7 @@
 //! server has shown the end. The history has the fault and the events of the locks, but not this request.
 use super::Loop;
 use splitbrain_analysis::revocable::{LockEvidence, Servers};
+use splitbrain_core::sources::Sources;
 use splitbrain_core::{Event, FaultKind, Name, Nanos, Op, Outcome, Plan, Proof, RunView, SmallMap};
 use std::collections::VecDeque;
 
@@ -53,7 +54,7 @@ impl Revocations {
             .collect();
         let timeout = plan.deploy.failure_timeout.unwrap_or(timeout);
         (!keys.is_empty()).then(|| Revocations {
-            evidence: LockEvidence::new(plan.shape(), Servers::of(plan), timeout),
+            evidence: LockEvidence::new(Sources::of(plan), Servers::of(plan), timeout),
             keys,
             waits_since: None,
             is_ready: false,

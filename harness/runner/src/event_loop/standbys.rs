@@ -9,6 +9,7 @@
 //! Each turn takes a failure timeout. A scenario therefore kills its [`UntouchedStandbys`] together with the first
 //! leader.
 use super::{Loop, MIN_STALL};
+use splitbrain_core::sources::Source;
 use splitbrain_core::{
     Action, Body, Event, FaultKind, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, Plan, Process, UnsolicitedEvent,
     UnsyncedWrites, WorldEvent,
@@ -129,7 +130,9 @@ impl Loop<'_> {
                     host,
                     what: UnsolicitedEvent::Elected { .. },
                 }) => leaders.push(host),
-                Some(WorldEvent::EventReported { host, what }) if self.follows_writes() => {
+                Some(WorldEvent::EventReported { host, what })
+                    if self.state.holders.sources().reign == Some(Source::Write) =>
+                {
                     let works = matches!(what, UnsolicitedEvent::Wrote(write) if write.is_work());
                     leaders.extend(works.then_some(host));
                 }

@@ -7,6 +7,7 @@ use splitbrain_core::fault::Target;
 use splitbrain_core::plan::{Placement, Subject};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::turns::DONE_LINE;
 use splitbrain_core::witness::LockServer;
 use splitbrain_core::writes::WriteFault;
@@ -116,17 +117,17 @@ impl Stage {
         let step_down = header.guarantee_time_bound(Guarantee::StepDown);
         let plan = &header.plan;
         let deploy = &plan.deploy;
-        let shape = &plan.shape();
+        let sources = Sources::of(plan);
         // The recipes of ZooKeeper do not watch their own nodes.
         let server = deploy.witness.as_ref().and_then(|keys| keys.server);
         let can_revoke =
             server.is_some_and(|server| server != LockServer::ZooKeeper) && plan.obstacle_to_revoking().is_none();
         let shapes = [
-            (Shape::Jobs, shape.has_jobs() && shape.has_job_lines()),
-            (Shape::Starts, shape.is_once()),
+            (Shape::Jobs, sources.job.and(sources.start()).is_some()),
+            (Shape::Starts, sources.cadence == Cadence::Once),
             (Shape::Periods, deploy.period.is_some()),
-            (Shape::Schedules, shape.has_schedule()),
-            (Shape::Keys, shape.has_leaders() && !shape.is_single()),
+            (Shape::Schedules, sources.cadence == Cadence::Ticks),
+            (Shape::Keys, sources.has_keys || sources.holders > 1),
             (Shape::Controllers, deploy.first_server("kubernetes").is_some()),
             (Shape::Members, plan.has_members()),
             (Shape::Clients, deploy.has_clients()),
@@ -163,7 +164,7 @@ impl Stage {
             roles,
             knows_main_server: false,
             processes: Vec::new(),
-            skips_waits: shape.skips_waits(),
+            skips_waits: plan.skips_waits(),
             period: deploy.period,
             hosts: header.hosts.clone(),
         }

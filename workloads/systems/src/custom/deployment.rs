@@ -13,6 +13,7 @@ use splitbrain_core::deploy::DeployedProgram;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::machines::{ALL_UNITS, FollowedUnits};
 use splitbrain_core::plan::Placement;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_drivers::ClientSettings;
@@ -177,7 +178,7 @@ impl<'a> Deployment<'a> {
             .map(|observe| [&observe.elected, &observe.deposed]);
         let signals: Vec<_> = signals.into_iter().flatten().flatten().cloned().collect();
         let has_log_file = observe.is_some_and(|observe| observe.log.is_some());
-        let has_keys = observe == deploy.judged_signal() && self.plan.shape().is_keyed();
+        let has_keys = observe == deploy.judged_signal() && Sources::of(&self.plan).has_keys;
         let settings = FollowedUnits {
             units: deploy.targets.iter().find(|target| target.host == host)?.units.clone(),
             pipe: observe.map(|_| observer::PIPE.to_string()),
@@ -304,7 +305,7 @@ impl<'a> Deployment<'a> {
         let mut script = shell::script(command);
         let mut arguments = Vec::new();
         let mut name = name;
-        if self.plan.shape().is_once() && self.candidates.contains(&host) {
+        if Sources::of(&self.plan).cadence == Cadence::Once && self.candidates.contains(&host) {
             script = observer::staying_after(&script);
         }
         if part.observe.is_some() {

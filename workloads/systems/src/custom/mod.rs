@@ -47,9 +47,9 @@ use splitbrain_adapter::options;
 use splitbrain_adapter::promises::{add_or_replace_promise, promise, recovery_promise, storage_promises};
 use splitbrain_adapter::{Manifest, System};
 use splitbrain_core::deploy::{Client, DeployedProgram, OBSERVED_PROCESS, Observe};
-use splitbrain_core::plan::Subject;
 use splitbrain_core::script::Trigger;
 use splitbrain_core::secrets::is_secret;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::system::{ProgramRequirement, Requirements};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
 use std::collections::{BTreeMap, BTreeSet};
@@ -313,7 +313,8 @@ pub(crate) fn promises(plan: &Plan, declared: Vec<Promise>) -> Vec<Promise> {
         Promise::for_stability(),
     ];
     promises.extend(time_bounds::step_down_and_progress(plan).unwrap_or_default());
-    if plan.subject() == Subject::Candidates && plan.shape().is_single() {
+    let sources = Sources::of(plan);
+    if sources.claim == Some(Source::Protocol) && sources.has_one_leader() {
         promises.extend(storage_promises(plan, plan.deploy.uses_fencing_tokens));
     }
     observation::adapt_promises(plan, &mut promises);

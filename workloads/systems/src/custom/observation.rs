@@ -3,9 +3,9 @@ use super::deployment::hosts;
 use crate::definitions::signal;
 use crate::kubernetes;
 use splitbrain_adapter::promises::{add_or_replace_promise, promise};
-use splitbrain_core::deploy::{Column, Deploy, Observe};
+use splitbrain_core::deploy::{Deploy, Observe};
 use splitbrain_core::plan::{Placement, Subject, Workload};
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::system::ProgramRequirement;
 use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, Promise, deploy};
 
@@ -18,7 +18,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
         let observe =
             observe.filter(|signal| plan.subject() != Subject::Database || Some(*signal) != deploy.judged_signal());
         let checked = observe.map_or(Ok(()), |observe| {
-            let needs_no_signal = plan.shape().has_job_rows() || deploy.shape.is_some();
+            let needs_no_signal = Sources::of(plan).has_job_rows || deploy.shape.is_some();
             signal::check(observe, needs_no_signal)
         });
         checked.map_err(|why| format!("[deploy.{role}.observe]: {why}"))?;
@@ -152,7 +152,8 @@ pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
             "the command write has acknowledged each row",
         ));
     }
-    if deploy.has_work() {
+    let has_work = Sources::of(plan).work.is_some();
+    if has_work {
         let holds = Holds::Unless(vec![FaultKind::Pause, FaultKind::Clock]);
         promises.push(new(
             ExclusiveWork,
@@ -165,7 +166,7 @@ pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
         step_down.time_bound = step_down.time_bound.map(|bound| bound + unawaited);
     }
     // A program that waits for a dead connection logs nothing and does nothing.
-    if deploy.effects.is_some() || (deploy.has_work() && observe.elected.is_some()) {
+    if deploy.effects.is_some() || (has_work && observe.elected.is_some()) {
         let reason = "the plan observes work or effects, so an old leader that does nothing is only a hazard";
         let is_derived = |guarantee| guarantee == FinalAgreement || !plan.options.contains_key(StepDown.name());
         for guarantee in [StepDown, FinalAgreement]
@@ -196,19 +197,20 @@ pub(super) fn required_tool(plan: &Plan, observe: &Observe) -> Option<ProgramReq
 /// Describes where the run reads who leads. Returns `None` for a program that implements the candidate protocol.
 pub(crate) fn belief_source(deploy: &Deploy) -> Option<String> {
     let observe = deploy.judged_signal()?;
-    if deploy.leads_by_writes() {
+    let sources = Sources::of_deploy(deploy);
+    if sources.leader == Some(Source::Clients) {
         return Some("the writes that each server acknowledges to the clients".into());
     }
-    if LeaderShape::of(deploy).follows_writes() {
+    if sources.reign == Some(Source::Write) {
         let patterns = observe.write_patterns().join("' or '");
         return Some(format!("the accepted writes that match '{patterns}'"));
     }
-    let effects = if deploy.has_column(Column::Job) {
+    let effects = if sources.has_job_rows {
         deploy.effects.as_ref()
     } else {
         None
     };
-    let sources = [
+    let places = [
         ("the log line", &observe.elected),
         ("the page", &observe.url),
         ("the command", &observe.command),
@@ -220,7 +222,7 @@ pub(crate) fn belief_source(deploy: &Deploy) -> Option<String> {
         ("the shape", &deploy.shape.map(|shape| shape.name().into())),
         ("the effects", &effects.map(|effects| effects.command.clone())),
     ];
-    sources
+    places
         .iter()
         .find_map(|(kind, value)| Some(format!("{kind} '{}', read on each replica", value.as_ref()?)))
 }

@@ -4,13 +4,13 @@ use crate::definitions::signal::has_keys_of_judged_signal;
 use splitbrain_adapter::promises::{add_or_replace_promise, promise};
 use splitbrain_core::deploy::{Column, has_group};
 use splitbrain_core::plan::Workload;
-use splitbrain_core::shape::{LeaderShape, MAX_KEYS, has_key_group, too_many_keys};
+use splitbrain_core::sources::{Cadence, MAX_KEYS, Source, Sources, has_key_group, too_many_keys};
 use splitbrain_core::{FaultKind, Guarantee, Holds, Plan, Promise};
 use std::collections::BTreeSet;
 
 pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
-    let shape = plan.shape();
+    let sources = Sources::of(plan);
     let signal = deploy.judged_signal();
     if deploy
         .keys
@@ -22,8 +22,8 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     let job_lines = signal
         .iter()
         .flat_map(|signal| [("job", &signal.job), ("finished", &signal.finished)]);
-    let is_named_by_tick =
-        shape.has_schedule() && signal.is_some_and(|signal| !signal.job.as_deref().is_some_and(has_key_group));
+    let is_named_by_tick = sources.cadence == Cadence::Ticks
+        && signal.is_some_and(|signal| !signal.job.as_deref().is_some_and(has_key_group));
     for (name, pattern) in job_lines.filter_map(|(name, pattern)| Some((name, pattern.as_ref()?))) {
         if is_named_by_tick && has_key_group(pattern) {
             return Err("only finished has the group key: add it to job, or remove it".into());
@@ -38,10 +38,10 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
         .filter(|host| host.accepts_operations)
         .count();
     let work = signal.and_then(|signal| signal.work.as_deref());
-    let has_key_lines = shape.is_keyed() && signal.is_some_and(|signal| signal.elected.is_some());
+    let has_key_lines = sources.has_keys && signal.is_some_and(|signal| signal.elected.is_some());
     let server = deploy.server.as_ref().and_then(|server| server.observe.as_ref());
     let lacks_order = |pattern: &String| {
-        has_group(pattern, "token") && (shape.holders() > 1 || (has_group(pattern, "job") && !shape.is_single()))
+        has_group(pattern, "token") && (sources.holders > 1 || (has_group(pattern, "job") && !sources.has_one_leader()))
     };
     let problems = [
         (
@@ -50,7 +50,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
              from [deploy.server.observe]",
         ),
         (
-            deploy.keys.is_some() && !shape.is_keyed(),
+            deploy.keys.is_some() && !sources.has_keys,
             "keys in [deploy] needs a signal with keys, such as elected = 'acquired (?P<key>\\S+)'",
         ),
         (
@@ -58,11 +58,11 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
             "keys in [deploy] is empty: list the keys that must have a leader, or remove it",
         ),
         (
-            shape.is_keyed() && work.is_some_and(|work| !has_key_group(work)),
+            sources.has_keys && work.is_some_and(|work| !has_key_group(work)),
             "the leaders have keys, so work needs the group (?P<key>...) too",
         ),
         (
-            shape.is_keyed()
+            sources.has_keys
                 && signal.is_some_and(|signal| signal.work_patterns().any(|pattern| !has_group(pattern, "key"))),
             "the leaders have keys, so each pattern of writes needs the group (?P<key>...) or (?P<job>...)",
         ),
@@ -77,20 +77,20 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
              run start the project",
         ),
         (
-            deploy.holders.is_some() && !shape.has_leaders(),
+            deploy.holders.is_some() && sources.leader.is_none(),
             "holders needs leaders: add elected and deposed to the table observe, or remove holders",
         ),
         (
-            shape.holders() > 1 && shape.holders() >= candidates,
+            sources.holders > 1 && sources.holders >= candidates,
             "holders allows all replicas to lead, so the run could not fail: increase the plan's candidates",
         ),
         (
-            deploy.has_clients() && !shape.is_single(),
+            deploy.has_clients() && !sources.has_one_leader(),
             "[deploy.client], set and get need one leader for the whole cluster: test keys, holders or jobs in a plan \
              of their own",
         ),
         (
-            !shape.is_single() && (plan.stonith.is_some() || plan.workload != Workload::Leadership),
+            !sources.has_one_leader() && (plan.stonith.is_some() || plan.workload != Workload::Leadership),
             "keys, holders and jobs work only with the workload leadership, and without --stonith",
         ),
     ];
@@ -99,11 +99,11 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
         None => deploy
             .effects
             .iter()
-            .try_for_each(|effects| check_columns(effects.columns.as_deref(), shape)),
+            .try_for_each(|effects| check_columns(effects.columns.as_deref(), sources)),
     }
 }
 
-fn check_columns(columns: Option<&[Column]>, shape: LeaderShape) -> Result<(), String> {
+fn check_columns(columns: Option<&[Column]>, sources: Sources) -> Result<(), String> {
     let columns = columns.unwrap_or(&[Column::Writer]);
     let has = |column| columns.contains(&column);
     let problem = match () {
@@ -120,12 +120,12 @@ fn check_columns(columns: Option<&[Column]>, shape: LeaderShape) -> Result<(), S
             "job accepts only the column writer beside it"
         }
         () if has(Column::Job) => return Ok(()),
-        () if !shape.has_leaders() || shape.holders() > 1 => {
+        () if sources.leader.is_none() || sources.holders > 1 => {
             "several hosts may write at once, so only jobs can be judged: set columns = [\"job\", \"writer\"]"
         }
         () if !has(Column::Writer) => "columns needs writer or job",
-        () if shape.is_keyed() && !has(Column::Key) => "the leaders have keys: set columns = [\"key\", \"writer\"]",
-        () if !shape.is_keyed() && has(Column::Key) => {
+        () if sources.has_keys && !has(Column::Key) => "the leaders have keys: set columns = [\"key\", \"writer\"]",
+        () if !sources.has_keys && has(Column::Key) => {
             "the column key needs a signal with keys; for work that runs once, name the column job"
         }
         () => return Ok(()),
@@ -133,27 +133,27 @@ fn check_columns(columns: Option<&[Column]>, shape: LeaderShape) -> Result<(), S
     Err(format!("[deploy.effects]: {problem}"))
 }
 
-/// Adds the promises about jobs, and removes those that the shape makes meaningless.
+/// Adds the promises about jobs, and removes those that no source can show.
 pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
     use Guarantee::*;
-    let shape = plan.shape();
+    let sources = Sources::of(plan);
     promises.retain(|promise| match promise.guarantee {
-        OrderedEffects => !shape.has_job_rows() || plan.orders_writes(),
-        Exclusion | FinalAgreement | Stability if shape.follows_writes() => false,
-        LeaderPerEpoch | EpochsInRealTime => shape.has_leaders() && shape.holders() == 1,
-        EpochsPerObserver | Exclusion | FinalAgreement | Stability | StepDown => shape.has_leaders(),
+        OrderedEffects => !sources.has_job_rows || plan.orders_writes(),
+        Exclusion | FinalAgreement | Stability if sources.reign == Some(Source::Write) => false,
+        LeaderPerEpoch | EpochsInRealTime => sources.leader.is_some() && sources.holders == 1,
+        EpochsPerObserver | Exclusion | FinalAgreement | Stability | StepDown => sources.leader.is_some(),
         _ => true,
     });
     let new = |guarantee, holds, reason: &str| promise(guarantee, holds, &format!("{reason}; {CHANGEABLE}"));
-    if shape.has_jobs() {
+    if sources.job.is_some() {
         add_or_replace_promise(
             promises,
             new(ExactlyOnce, Holds::Always, "the plan names jobs that run once"),
         );
     }
-    if shape.has_job_ends() || shape.is_turns() {
+    if sources.has_job_ends || sources.turn.is_some() {
         let holds = Holds::Unless(vec![FaultKind::Pause, FaultKind::Clock]);
-        let reason = format!("a lease protects a {} while processes and clocks run", shape.unit());
+        let reason = format!("a lease protects a {} while processes and clocks run", sources.unit());
         add_or_replace_promise(promises, new(ExclusiveWork, holds, &reason));
     }
 }

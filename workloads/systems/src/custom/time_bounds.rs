@@ -14,6 +14,7 @@
 use crate::server_groups;
 use crate::zookeeper::server as zookeeper;
 use splitbrain_adapter::options;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise, deploy};
 
 const RECOVERY: &str = "recovery";
@@ -64,7 +65,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
 /// Returns the time within which a leader must be elected while no fault is active.
 pub(super) fn recovery(plan: &Plan) -> Result<Nanos, String> {
     let needed = failover(plan).or(server_recovery(plan)).unwrap_or_default();
-    let needed = match plan.shape().is_once() {
+    let needed = match Sources::of(plan).cadence == Cadence::Once {
         true => needed.max(START_RECOVERY),
         false => needed + plan.deploy.period.unwrap_or_default() * 3,
     };

@@ -3,7 +3,7 @@
 use super::deployment::hosts;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::plan::Subject;
-use splitbrain_core::shape::{LeaderShape, TurnSource, has_key_group};
+use splitbrain_core::sources::{Cadence, Source, Sources, has_key_group};
 use splitbrain_core::turns::Invariant;
 use splitbrain_core::witness::LockServer;
 use splitbrain_core::{Nanos, Plan};
@@ -12,15 +12,16 @@ const PERIODS: std::ops::RangeInclusive<Nanos> = Nanos::millis(100)..=Nanos::sec
 
 pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
-    let shape = plan.shape();
+    let sources = Sources::of(plan);
     let signal = deploy.judged_signal().cloned().unwrap_or_default();
     let has_shape = deploy.shape.is_some();
+    let is_once = sources.cadence == Cadence::Once;
     let has_invariants = !deploy.invariants.is_empty();
-    let shows_turns = matches!(shape, LeaderShape::Turns(TurnSource::Line | TurnSource::Write(_), _));
+    let shows_turns = matches!(sources.turn, Some(Source::Line | Source::Write));
     let proves_overlaps = shows_turns && (signal.begins.is_some() || plan.has_witnesses());
     let problems = [
         (
-            has_shape && (signal.elected.is_some() || signal.is_sampled()),
+            has_shape && matches!(sources.claim, Some(Source::Elected | Source::Status)),
             "a plan with shape has no leader: remove shape, or remove elected, url, command, lease and address from \
              the table observe",
         ),
@@ -33,11 +34,11 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
             "shape describes replicas that use a lock: remove it from the plan of a database",
         ),
         (
-            !shape.is_turns() && (signal.begins.is_some() || deploy.period.is_some()),
+            sources.turn.is_none() && (signal.begins.is_some() || deploy.period.is_some()),
             "begins and period need shape = \"turns\" in [deploy]",
         ),
         (
-            !shape.is_once() && signal.started.is_some(),
+            !is_once && signal.started.is_some(),
             "started needs shape = \"once\" in [deploy]",
         ),
         (
@@ -50,7 +51,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
              schedule without shape",
         ),
         (
-            has_shape && signal.work.is_some() && (shape.has_jobs() || shape.is_once()),
+            has_shape && signal.work.is_some() && (sources.job.is_some() || is_once),
             "work shows a turn that has no job: remove it; name a job with the key job, or a group job in writes",
         ),
         (
@@ -59,16 +60,20 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
              none",
         ),
         (
-            shape.is_turns() && !proves_overlaps && !shape.has_jobs() && deploy.period.is_none() && !has_invariants,
+            sources.turn.is_some()
+                && !proves_overlaps
+                && sources.job.is_none()
+                && deploy.period.is_none()
+                && !has_invariants,
             "this plan could prove nothing about its turns: add begins and writes to the table observe, or period or \
              invariants to [deploy]",
         ),
         (
-            shape.is_once() && plan.placement().is_supervised(),
+            is_once && plan.placement().is_supervised(),
             "shape = \"once\" needs replicas that the run starts itself: use the environment local or docker",
         ),
         (
-            shape.is_once() && (deploy.candidate.ready.is_some() || deploy.load.is_some()),
+            is_once && (deploy.candidate.ready.is_some() || deploy.load.is_some()),
             "shape = \"once\" has no ready and no load: remove them, and name the line after the start in started",
         ),
         (

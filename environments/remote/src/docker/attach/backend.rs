@@ -217,6 +217,7 @@ impl UserContainers for AttachedHosts {
                     return None;
                 }
                 exit.exit_reason = format!("exit status {code}");
+                exit.is_success = code == 0;
                 exit.is_host_lost = false;
             }
             Some(exit)

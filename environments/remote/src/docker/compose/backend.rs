@@ -219,6 +219,7 @@ impl UserContainers for ComposeHosts {
             };
             if let Some(code) = codes.lock().expect("the mutex is not poisoned").remove(&key) {
                 exit.exit_reason = format!("exit status {code}");
+                exit.is_success = code == 0;
             }
             Some(exit)
         }

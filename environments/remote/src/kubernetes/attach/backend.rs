@@ -404,6 +404,8 @@ impl UserContainers for AttachedPods {
                 // The program has not crashed if its log is unreadable.
                 exit.is_host_lost = outcome.is_err();
                 exit.exit_reason = outcome.unwrap_or_else(|why| why);
+                // The status is that of the process that has copied the log.
+                exit.is_success = false;
             }
             Some(exit)
         }

@@ -10,7 +10,7 @@ use super::wording::words::{self, Rank};
 use regex::Regex;
 use splitbrain_core::calendar::TickStep;
 use splitbrain_core::deploy::Observation;
-use splitbrain_core::shape::has_key_group;
+use splitbrain_core::sources::has_key_group;
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Body, Event, Name, Nanos};
 use std::collections::BTreeSet;

@@ -178,6 +178,7 @@ impl Model {
                         host,
                         how: String::new(),
                         crash: false,
+                        success: false,
                     });
                 }
             }

@@ -14,7 +14,7 @@ use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
 use splitbrain_core::calendar::{Tick, TimeChange};
 use splitbrain_core::deploy::Deploy;
-use splitbrain_core::shape::has_key_group;
+use splitbrain_core::sources::{Cadence, Sources, has_key_group};
 use splitbrain_core::{Nanos, Plan};
 
 const HOUR: i64 = 3600;
@@ -232,7 +232,7 @@ pub(crate) fn check(plan: &Plan) -> Result<(), String> {
             "schedule moves the clocks of programs that the run starts on this machine: use local, docker, or a \
              compose file"
         }
-        _ if !plan.shape().has_schedule() && !signal.is_some_and(|signal| signal.survey) => {
+        _ if Sources::of(plan).cadence != Cadence::Ticks && !deploy.is_discovery() => {
             "schedule needs the start of the job: add job to the table observe, or the group job to writes"
         }
         _ if deploy.failure_timeout.is_none() => "schedule needs failure-timeout: set it to the time of the job's lock",

@@ -10,6 +10,7 @@ use splitbrain_adapter::System;
 use splitbrain_core::deploy::{HoldsText, has_group};
 use splitbrain_core::plan::{Subject, Written};
 use splitbrain_core::script::{ScheduledFault, Trigger};
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::{Environment, FaultKind, Guarantee, Header, Holds, Name, Nanos, Plan, seed};
 use splitbrain_search::scenario::trials::Trial;
 use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
@@ -194,7 +195,7 @@ impl Setting {
         }
         if let Some(case) = cases
             .iter()
-            .find(|case| case.needs_own_run && self.header.plan.shape().has_schedule())
+            .find(|case| case.needs_own_run && Sources::of(&self.header.plan).cadence == Cadence::Ticks)
         {
             if cases.len() > 1 && self.stage.skips_waits {
                 return Err(Error::usage_error(format!(

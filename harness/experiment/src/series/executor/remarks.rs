@@ -1,5 +1,6 @@
 //! What a row says about its run, whatever its result is.
 use splitbrain_core::compose::Refusal;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::time::format_exact;
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Action, Body, Event, FaultKind, Guarantee, Header, History, Kind, Plan, Proof, Verdict};
@@ -12,7 +13,7 @@ pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -
     let of_figures = figures.filter_map(|figure| match figure.name.as_str() {
         WITHOUT_TAKEOVER => Some("nobody took over".to_string()),
         WITHOUT_MAJORITY => Some("nobody took over, and no standby had a majority".to_string()),
-        "missed ticks" if figure.value > 0.0 && !header.plan.shape().has_schedule() => {
+        "missed ticks" if figure.value > 0.0 && Sources::of(&header.plan).cadence != Cadence::Ticks => {
             Some(format!("missed ticks: {}", figure.value))
         }
         _ => None,
@@ -43,7 +44,7 @@ fn have_all_crashed(header: &Header, verdicts: &[Verdict]) -> bool {
 fn may_miss_job(plan: &Plan) -> bool {
     let job = plan.deploy.judged_signal().and_then(|signal| signal.job.as_ref());
     let mut triggers = plan.script.iter().flat_map(|fault| &fault.when);
-    !plan.shape().has_job_ends()
+    !Sources::of(plan).has_job_ends
         && job.is_some_and(|job| triggers.any(|trigger| trigger.to_string() == format!("log:{job}")))
 }
 

@@ -11,6 +11,7 @@ use crate::series::common::repeats::RowFact;
 use crate::series::common::scenarios::Setting;
 use splitbrain_analysis::steps::Learned;
 use splitbrain_core::FaultKind;
+use splitbrain_core::sources::Sources;
 use splitbrain_report::scorecard::{Row, RowResult, Scorecard, StepGrid, StepTrial};
 use splitbrain_search::scenario::trials::{STEPS, Trial, trials, trials_of_members};
 
@@ -78,7 +79,7 @@ impl Card<'_> {
     /// longest learning scenario. The trials come before the other rows, unless a time limit could then cost one of
     /// these.
     pub(super) fn queue_trials(&mut self, setting: &Setting) {
-        let has_leaders = setting.header.plan.shape().has_leaders();
+        let has_leaders = Sources::of(&setting.header.plan).leader.is_some();
         let is_awaited =
             |Entry { row, .. }: &Entry| row.is_pending && row.runs == 0 && !(row.is_fault_free && has_leaders);
         let awaits_learning_scenario =

@@ -63,7 +63,7 @@ fn is_idle_claim(new: &Anomaly, before: &Judged) -> bool {
     let deploy = &before.history.header.plan.deploy;
     let is_in_work = |old: &Anomaly| Harm::of(old) == Harm::DoubleWork || old.guarantee == Guarantee::OrderedEffects;
     matches!(new.guarantee, Guarantee::StepDown | Guarantee::FinalAgreement)
-        && (deploy.has_work() || deploy.effects.is_some())
+        && (Sources::of_deploy(deploy).work.is_some() || deploy.effects.is_some())
         && before.findings().any(|old| old.guarantee == new.guarantee)
         && !before.findings().any(is_in_work)
 }

@@ -18,7 +18,7 @@ use splitbrain_analysis::ticks::TickLog;
 use splitbrain_core::calendar::{Skip, Tick, TickStep};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::plan::Placement;
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::{Action, Event, Kind, Name, Nanos, Plan, Process, UnsolicitedEvent, UnsyncedWrites, WorldEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,8 @@ struct DatedStep {
 
 pub(super) struct Calendar {
     plan: Plan,
-    shape: LeaderShape,
+    skips_waits: bool,
+    sources: Sources,
     timeout: Nanos,
     workers: Vec<Name>,
     ticks: Vec<Tick>,
@@ -91,10 +92,11 @@ impl Calendar {
             steps.extend([dated(tick.opens, TickStep::Opens), dated(tick.due, TickStep::Due)]);
             steps.extend(tick.alternatives.iter().map(|date| dated(*date, TickStep::Alternative)));
         }
-        let shape = plan.shape();
+        let sources = Sources::of(plan);
         Some(Box::new(Calendar {
             plan: plan.clone(),
-            shape,
+            sources,
+            skips_waits: plan.skips_waits(),
             timeout: plan.deploy.failure_timeout?,
             workers: workers.collect(),
             ticks: ticks.to_vec(),
@@ -106,7 +108,7 @@ impl Calendar {
             fast_forward: Some(FastForward::FirstTick),
             moved: None,
             // Compose has started the programs with the date of the machine.
-            restart: (plan.placement() == Placement::ComposeProject && shape.has_schedule())
+            restart: (plan.placement() == Placement::ComposeProject && sources.cadence == Cadence::Ticks)
                 .then_some(Restart::Wanted(Nanos::ZERO)),
             episode: 0,
             wants_second_tick: false,
@@ -116,7 +118,7 @@ impl Calendar {
     }
 
     pub fn apply_event(&mut self, event: &Event) {
-        self.log.apply_event(event, self.shape);
+        self.log.apply_event(event, self.sources);
         self.skip_size.apply_event(event, event.time + self.uncounted);
     }
 
@@ -141,13 +143,13 @@ impl Calendar {
 
     /// Returns `true` if the run may skip time now.
     pub fn may_skip(&self) -> bool {
-        self.fast_forward.is_some() || self.shape.skips_waits()
+        self.fast_forward.is_some() || self.skips_waits
     }
 
     /// Begins the last fast-forward. Returns `false` if it is over.
     pub fn prolongs_recovery(&mut self, now: Nanos) -> bool {
         if !std::mem::replace(&mut self.has_ended, true) {
-            let may_retry = self.shape.skips_waits();
+            let may_retry = self.skips_waits;
             self.fast_forward = Some(FastForward::LastTick { may_retry });
             self.moved = Some(now);
             if may_retry {
@@ -166,7 +168,7 @@ impl Calendar {
         let tick = self.ticks.get(self.goal)?;
         Some(match fast_forward {
             // A discovery run goes on until its reader has seen enough.
-            _ if !self.shape.has_schedule() => Nanos::MAX,
+            _ if self.sources.cadence != Cadence::Ticks => Nanos::MAX,
             FastForward::Episode(number) => tick.due - placement::lead(&self.plan, number),
             FastForward::SecondTick => tick.due,
             FastForward::FirstTick if self.has_job() => tick.due,
@@ -307,7 +309,7 @@ impl Loop<'_> {
             Ok(_) => {}
         }
         self.record_ticks(now);
-        if let Some(calendar) = self.calendar.as_mut().filter(|calendar| calendar.shape.skips_waits()) {
+        if let Some(calendar) = self.calendar.as_mut().filter(|calendar| calendar.skips_waits) {
             let waiting = self.input.nemesis.admit_episodes(calendar.episode);
             if phase == RunPhase::Faults && calendar.fast_forward.is_none() {
                 calendar.follow_episodes(waiting, now);

@@ -17,7 +17,7 @@ fn faults(plan: &Plan, episode: u32) -> impl Iterator<Item = &ScheduledFault> {
 /// Returns `true` if an episode needs a second tick. A scheduler that sleeps until its tick reads a wrong clock only
 /// when it plans the next one.
 pub(super) fn has_two_ticks(plan: &Plan, episode: u32) -> bool {
-    episode > 0 && plan.shape().skips_waits() && faults(plan, episode).all(|fault| fault.fault == FaultKind::Clock)
+    episode > 0 && plan.skips_waits() && faults(plan, episode).all(|fault| fault.fault == FaultKind::Clock)
 }
 
 /// Returns the time from the start of an episode to its tick.

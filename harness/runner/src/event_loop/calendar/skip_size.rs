@@ -4,7 +4,7 @@
 //! gets some real time. The steps then begin small and double, so that what follows keeps its order. They are a small
 //! part of the failure timeout while a lease or a fault can matter, and before each tick.
 use splitbrain_core::calendar::{Skip, Tick, TickStep};
-use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Body, Event, FaultKind, Kind, Name, Nanos, Plan};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +28,7 @@ enum Task {
 }
 
 pub(super) struct SkipSize {
-    shape: LeaderShape,
+    sources: Sources,
     timeout: Nanos,
     /// The dates at which the clock of some host shows a tick.
     stops: BTreeSet<Nanos>,
@@ -51,16 +51,17 @@ impl SkipSize {
                 .iter()
                 .map(move |offset| Nanos(date.0.saturating_add_signed(-offset)))
         };
+        let sources = Sources::of(plan);
         SkipSize {
-            shape: plan.shape(),
+            sources,
             timeout: plan.deploy.failure_timeout.unwrap_or_default(),
             stops: ticks.iter().flat_map(Tick::dates).flat_map(on_each_clock).collect(),
             last_activity: Default::default(),
             tasks: BTreeMap::new(),
             last_renewal: None,
             has_ticked: false,
-            // A discovery run does not know its shape.
-            has_lease: plan.shape().has_schedule() && plan.shape().has_leaders(),
+            // A discovery run does not know its sources.
+            has_lease: sources.cadence == Cadence::Ticks && sources.leader.is_some(),
         }
     }
 
@@ -73,7 +74,7 @@ impl SkipSize {
             }
             Body::Tick(_, tick) if tick.step == TickStep::Due => self.has_ticked = true,
             Body::JobFinished { host, .. } => _ = self.tasks.remove(&(*host, Task::Job)),
-            body if self.shape.started_job(body).is_some() => match self.shape.has_job_ends() {
+            body if self.sources.started_job(body).is_some() => match self.sources.has_job_ends {
                 true => self
                     .tasks
                     .extend(body.host().map(|host| ((host, Task::Job), date + TASK_TIME))),

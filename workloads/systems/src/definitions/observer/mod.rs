@@ -68,6 +68,7 @@ use splitbrain_adapter::{Helper, helper};
 use splitbrain_core::definition::{MembershipCommands, RegisterRequests};
 use splitbrain_core::deploy::{Column, Observe, WorkloadCommands};
 use splitbrain_core::machines::HOSTNAMES_VARIABLE;
+use splitbrain_core::sources::{Source, Sources};
 use splitbrain_core::turns::{DONE_LINE, InvariantKeys, WorkShape};
 use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Plan, Status, UnsolicitedEvent};
@@ -214,10 +215,11 @@ pub struct KeySettings {
 impl KeySettings {
     /// Only the judged election has keys and jobs, but any host can read the effects.
     pub fn of(plan: &Plan, is_judged: bool) -> KeySettings {
+        let sources = Sources::of(plan);
         KeySettings {
             shape: if is_judged { plan.deploy.shape } else { None },
-            is_keyed: is_judged && plan.shape().is_keyed(),
-            is_pool: is_judged && !plan.shape().has_leaders() && !plan.shape().follows_writes(),
+            is_keyed: is_judged && sources.has_keys,
+            is_pool: is_judged && sources.leader.is_none() && sources.reign != Some(Source::Write),
             columns: plan.deploy.effects.as_ref().and_then(|effects| effects.columns.clone()),
         }
     }

@@ -3,7 +3,7 @@ use super::compile;
 use super::lines::keys_of_match;
 use regex::Regex;
 use splitbrain_core::deploy::Observe;
-use splitbrain_core::shape::has_key_group;
+use splitbrain_core::sources::has_key_group;
 
 /// The compiled patterns `job` and `finished`.
 #[derive(Clone, Debug)]

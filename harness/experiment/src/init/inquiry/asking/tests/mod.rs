@@ -171,6 +171,7 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
                         host,
                         how: String::new(),
                         crash: false,
+                        success: false,
                     }));
                 }
                 Instruction::Heal => {
