@@ -12,6 +12,7 @@ use super::edit::{self, signal_of};
 use super::judged::{Harm, Judged};
 use super::tally::{Pair, Tally};
 use splitbrain_core::deploy::{Observe, SignalKey};
+use splitbrain_core::sources::Sources;
 use splitbrain_core::witness::Witness;
 use splitbrain_core::{Action, Anomaly, Body, Guarantee, Header, History};
 
