@@ -19,9 +19,8 @@ mod truth;
 mod world;
 
 use case::{Case, Evidence};
-use laws::Law;
 use oracle::{Harm, Oracle};
-use properties::{Breach, Property};
+use properties::{Breach, Law, Property};
 use run::{Judgement, Laboratory, Run};
 use splitbrain_core::Validity;
 use std::collections::BTreeMap;

@@ -1,5 +1,4 @@
 //! Compares what the checkers say with the truth.
-use crate::laws::Law;
 use crate::oracle::{Oracle, longest};
 use crate::run::Judgement;
 use crate::truth::Span;
@@ -16,6 +15,17 @@ pub enum Property {
     CausesAreTrue,
     SourcesAgree,
     Law(Law),
+}
+
+/// What the module `laws` demands of two histories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Law {
+    FewerSourcesAreNeverGraver,
+    OtherSourcesAgree,
+    HarmlessFaultChangesNothing,
+    TimesAndNamesChangeNothing,
+    LongerHarmIsNeverMilder,
+    EachOccasionAgrees,
 }
 
 pub struct Breach {

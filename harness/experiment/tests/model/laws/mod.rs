@@ -14,6 +14,7 @@ mod symmetries;
 mod tally;
 
 use crate::case::Case;
+use crate::properties::Law;
 use crate::run::Laboratory;
 use judged::Judged;
 use splitbrain_core::History;
@@ -28,16 +29,6 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cli/tests/historie
 const EXTENSION: &str = ".jsonl.zst";
 /// The variable has the start of the names of the stored histories to test.
 const NAMES_VARIABLE: &str = "SPLITBRAIN_HISTORIES";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Law {
-    FewerSourcesAreNeverGraver,
-    OtherSourcesAgree,
-    HarmlessFaultChangesNothing,
-    TimesAndNamesChangeNothing,
-    LongerHarmIsNeverMilder,
-    EachOccasionAgrees,
-}
 
 /// Tests the laws that need only one history.
 fn check(original: &Judged, tally: &mut Tally) {
