@@ -284,11 +284,14 @@ impl<'a> Course<'a> {
 
     /// Returns `true` if no fault can have reached a replica up to `time`.
     pub fn is_fault_free_until(&self, time: Nanos) -> bool {
-        self.is_calm(Nanos::ZERO, time + SLACK)
+        self.is_calm(Nanos::ZERO, time)
     }
 
+    /// Returns `true` if no replica can have noticed a fault from `from` to `to`.
     pub fn is_calm(&self, from: Nanos, to: Nanos) -> bool {
-        self.candidates.iter().all(|host| self.hits(*host, from, to).is_empty())
+        let hosts = self.candidates.iter();
+        let mut impacts = hosts.flat_map(|host| self.impacts.on(&[*host], from, to));
+        impacts.all(|Impact { fault, .. }| fault.certain.is_none() || !fault.is_noticeable(self.run.header))
     }
 
     /// Returns `clue` once for each fault that hit its host from `from` to `to`, the latest first. `moment` decides
@@ -344,7 +347,7 @@ impl<'a> Course<'a> {
 
     /// Adds one fault to `clue`.
     pub fn with_fault(&self, mut clue: Clue<'a>, hit: Hit<'a>, moment: Nanos) -> Clue<'a> {
-        if moment < hit.to && !matches!(hit.effect, Effect::Revocation | Effect::Clock) {
+        if moment < hit.to && !matches!(hit.fault.effect(), Effect::Revocation | Effect::Clock) {
             clue.timing = Some(Timing::InFault);
         }
         clue.hit = Some(hit);

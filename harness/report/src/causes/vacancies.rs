@@ -38,6 +38,8 @@ pub(super) fn incident<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Incident<'
     // The check of the standbys kills a leader whose end the history does not have.
     let is_left_over = |(hold, last): (&Hold, &Reign)| (hold.grant.from().time..time - SLACK).contains(&last.ended());
     let is_slow = |reign: &Reign| reign.from() >= time && is_ready(course, reign.host, time, reign.from());
+    // Between two jobs or turns, the lock is free on purpose.
+    let is_free = course.sources.leader.is_some() && grants::was_free(course, time);
     for &host in standbys {
         let previous = course.reign_before(host, time);
         let have_all_stepped_down = standbys.iter().all(|host| has_stepped_down(course, *host, time));
@@ -49,7 +51,7 @@ pub(super) fn incident<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Incident<'
             .note(Sign::Checked, anomaly.guarantee.family() == Guarantee::Standbys)
             .note(Sign::SteppedDown, have_all_stepped_down)
             .note(Sign::HasLed, previous.is_some())
-            .note(Sign::LockFree, grants::was_free(course, time))
+            .note(Sign::LockFree, is_free)
             .note(Sign::LeftOver, hold.zip(last).is_some_and(is_left_over))
             .note(Sign::TakenLater, course.reigns.iter().any(is_slow));
         clues.extend(course.with_faults(clue, (course.start_of(host, time), time), time - course.notice));
