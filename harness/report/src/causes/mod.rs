@@ -170,8 +170,7 @@ struct Judge<'a> {
 impl<'a> Judge<'a> {
     fn new(course: &'a Course, found: &[NumberedAnomaly], terms: &Terms) -> Judge<'a> {
         use Guarantee::{ExactlyOnce, Exclusion, ExclusiveWork};
-        let signal = course.plan.deploy.judged_signal();
-        let shows_elections = signal.is_none_or(|signal| signal.elected.is_some() || signal.is_sampled());
+        let shows_elections = course.sources.claim.is_some();
         let signs = [
             (Sign::Claims, shows_elections && !course.doubts_claims),
             (Sign::NoLockSeen, course.grants.grants().is_empty()),

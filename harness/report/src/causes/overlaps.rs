@@ -90,10 +90,12 @@ fn work_after(course: &Course, reign: &Reign, time: Nanos, lag: Nanos) -> Vec<Na
 }
 
 fn late_work<'a>(course: &Course, reign: &Reign, anomaly: &Anomaly) -> Option<Clue<'a>> {
+    if course.sources.claim == Some(Source::Protocol) {
+        return None;
+    }
     let stopped = course.step_down(reign)?;
     // A leader can work shortly before it shows its election, and a late line can be from before the step-down.
-    let signal = course.plan.deploy.judged_signal()?;
-    let lag = SLACK.max(signal.line_delay().max(signal.interval.unwrap_or_default()) * 2);
+    let lag = SLACK.max(course.sources.line_delay.max(course.sources.interval) * 2);
     let late = work_after(course, reign, stopped + lag, lag);
     let last = *late.last()?;
     let rival = anomaly.hosts.iter().find(|host| **host != reign.host)?;
@@ -166,11 +168,7 @@ pub(super) fn is_resumed(course: &Course, reign: &Reign) -> bool {
 fn intrusion<'a>(course: &Course<'a>, claim: &Reign, other: &Reign) -> Vec<Clue<'a>> {
     let elected = claim.from();
     let previous = course.reign_before(claim.host, elected);
-    let is_sampled = course
-        .plan
-        .deploy
-        .judged_signal()
-        .is_some_and(|signal| signal.is_sampled());
+    let is_sampled = course.sources.claim == Some(Source::Status);
     let was_interrupted = |previous: &Reign| {
         let hits = course.hits(claim.host, elected - course.notice, elected);
         course.start_of(claim.host, elected) <= previous.from() && hits.iter().any(|hit| hit.from <= previous.ended())
