@@ -63,7 +63,7 @@ impl Checker for LeaseDuration {
                         sentence(
                             at,
                             host,
-                            format!("{age} after the request for this renewal, the lease was gone"),
+                            format!("{age} after the request for this renewal, the lease no longer existed"),
                         ),
                     ];
                     let title = format!("the lease of {host} ended within {age}, but its time to live was {ttl}");

@@ -1,8 +1,8 @@
 //! The detector *order*: a number fell, or two owners share one.
 //!
 //! Epochs, tokens, ids, revisions and positions of a log are such numbers. A source turns its events into [`Act`]s, an
-//! [`Order`] finds their conflicts under a [`Rule`], and [`Terms`] word each conflict. A checker that needs no more than
-//! this is a row of [`claims`], [`real_time`] or [`data`].
+//! [`Order`] finds their conflicts under a [`Rule`], and [`Terms`] word each conflict. A checker that needs no more
+//! than this is a row of [`claims`], [`real_time`] or [`data`].
 
 pub(crate) mod claims;
 pub(crate) mod data;

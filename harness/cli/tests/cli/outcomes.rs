@@ -87,7 +87,7 @@ fn a_double_vote_is_one_finding_with_its_cause() {
         "n3 was killed",
         "n3 was restarted",
         "n3 voted again",
-        "n2 also claimed",
+        "n2 led in epoch 21",
     ];
     assert!(steps.map(|step| out.find(step).expect(step)).is_sorted(), "{out}");
     assert_eq!(out.matches('▲').count(), 1, "{out}");
@@ -122,7 +122,7 @@ fn a_double_vote_is_one_finding_with_its_cause() {
     )
     .unwrap();
     let out = bench.run("check other").exits(1).out;
-    assert!(out.contains("n2 also claimed") && !out.contains("voted"), "{out}");
+    assert!(out.contains("n2 led in epoch 21") && !out.contains("voted"), "{out}");
 }
 
 #[test]

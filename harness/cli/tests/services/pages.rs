@@ -54,7 +54,7 @@ const FAILURES: [Failure; 9] = [
             "n3 was killed",
             "n3 was restarted",
             "n3 voted again",
-            "n2 also claimed",
+            "n2 led in epoch 21",
         ],
         "sent its vote for epoch 21",
     ),
@@ -79,7 +79,11 @@ const FAILURES: [Failure; 9] = [
     (
         "raft-resumed-term",
         "n2",
-        &["n2 was killed", "n2 was restarted", "in the same epoch"],
+        &[
+            "n2 was killed",
+            "n2 was restarted",
+            "After a restart, n2 led in epoch 1",
+        ],
         "elected in epoch 1",
     ),
     (
