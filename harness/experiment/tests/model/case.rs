@@ -41,7 +41,7 @@ mistakes! {
     LeadsWithoutServer LEADERS ["leads-without-server", "no-deadline"],
     ResumesRole LEADERS ["resumes-role", "works-without-lock"],
     WorksWithoutLock LEADERS ["works-without-lock", "works-after-loss"],
-    WorksAfterLoss LEADERS ["works-after-loss"],
+    WorksAfterLoss LEADERS ["works-after-loss", "work-outlasts-lock"],
     ForeignRenewal LEADERS ["foreign-renewal", "never-notices"],
     RenewalEnds LEADERS ["renewal-ends", "never-notices", "no-deadline", "work-outlasts-lock"],
     NeverNotices LEADERS ["never-notices", "no-deadline", "work-outlasts-lock"],

@@ -123,18 +123,21 @@ fn overstay<'a>(course: &Course<'a>, old: &Reign, new: &Reign) -> Vec<Clue<'a>> 
         .any(|at| (old.from()..new.from()).contains(at));
     let is_shutdown = |hit: &Hit| hit.effect == Effect::Termination && new.from() - hit.from < course.share(75);
     let mut earlier_faults = course.faults.iter().filter(|hit| hit.from <= new.from());
+    let has_stopped_standby = course.sources.holders == 1 && earlier_faults.any(is_shutdown);
     let is_alone = |reign: &Reign| {
         let mut others = course.reigns.iter().filter(|other| other.host != reign.host);
         others.all(|other| other.until() < reign.from() || reign.until() < other.from())
     };
     let has_stopped_work = has_worked && work_after(course, old, new.from(), SLACK).is_empty();
     let previous = course.reigns.iter().rfind(|reign| reign.from() < old.from());
-    let is_exception = previous.is_some_and(is_alone) && course.is_calm(old.from() - course.notice, new.from());
+    // A silence lets the standbys ask together. Other faults can delay the line of an earlier election.
+    let hits = [old, new].map(|reign| course.hits(reign.host, old.from() - course.notice, new.from()));
+    let is_exception = previous.is_some_and(is_alone) && hits.concat().iter().all(|hit| hit.effect == Effect::Silence);
     let has_raced = !requests::race_before(course, new.from() + SLACK, false).is_empty();
     let clue = pair(course, Harm::Overstay, old, new)
         .note(Sign::DoubtfulStart, has_doubtful_start(course, old))
         .note(Sign::WorkStopped, has_stopped_work)
-        .note(Sign::StandbyStopped, earlier_faults.any(is_shutdown))
+        .note(Sign::StandbyStopped, has_stopped_standby)
         .note(Sign::FollowedClock, has_followed_clock(course, old))
         .note(Sign::Exception, is_exception)
         .note(Sign::Raced, has_raced);
