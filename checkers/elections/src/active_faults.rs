@@ -1,20 +1,15 @@
-//! Determines what the [active](FaultPeriods::active) faults do to the hosts, and which faults have disabled a leader.
+//! Follows the [active](FaultPeriods::active) faults, and those that have disabled a leader.
+use splitbrain_analysis::timeline::{ConditionLog, Conditions};
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::{FaultStep, Position};
 use splitbrain_core::fault_periods::FaultPeriods;
-use splitbrain_core::impairment::Impairment;
-use splitbrain_core::messages::MessageFate;
-use splitbrain_core::{Action, Body, Event, HostSpec, Kind, Link, Name};
-use std::collections::{BTreeMap, BTreeSet};
+use splitbrain_core::{Action, Body, Event, HostSpec, Kind, Link};
+use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(crate) struct ActiveFaults {
     pub periods: FaultPeriods,
-    /// Hosts whose processes were killed or have crashed.
-    dead: BTreeSet<Name>,
-    /// Last event that changed the conditions of the run: an injection, a heal, a process exit, a restart or a stall of
-    /// the harness.
-    pub last_change: Option<Position>,
+    pub log: ConditionLog,
     pub leader_faults: BTreeMap<u32, LeaderFault>,
 }
 
@@ -31,17 +26,14 @@ impl ActiveFaults {
     /// killed leader from `beliefs`.
     pub fn apply_event(&mut self, event: &Event, beliefs: &Beliefs, hosts: &[HostSpec]) {
         self.periods.apply_event(event);
-        let at = event.position();
-        match (&event.body, event.kind) {
-            (Body::Fault(step), Kind::Ok) => self.record_leader_fault(step, at, beliefs, hosts),
-            (Body::Fault(_) | Body::Heal(_), Kind::Invoke | Kind::Ok) => {}
-            (Body::Started { host, incarnation: 2.. }, _) => drop(self.dead.remove(host)),
-            (Body::Exited { .. } | Body::Stalled { .. }, _) => {}
-            (Body::Stonith { .. }, _) if !event.killed_or_exited_hosts().is_empty() => {}
-            _ => return,
+        if let (Body::Fault(step), Kind::Ok) = (&event.body, event.kind) {
+            self.record_leader_fault(step, event.position(), beliefs, hosts);
         }
-        self.dead.extend(event.killed_or_exited_hosts());
-        self.last_change = Some(at);
+    }
+
+    /// Returns what the faults do to the hosts at the newest event.
+    pub fn now(&self) -> &Conditions {
+        &self.log.now
     }
 
     fn record_leader_fault(&mut self, step: &FaultStep, injected: Position, beliefs: &Beliefs, hosts: &[HostSpec]) {
@@ -81,58 +73,4 @@ impl ActiveFaults {
             self.leader_faults.insert(step.fault, fault);
         }
     }
-
-    /// Returns `true` if no fault is active and all processes run.
-    pub fn is_empty(&self) -> bool {
-        self.periods.active().is_empty() && self.dead.is_empty()
-    }
-
-    /// Returns `true` if an injected fault is active.
-    pub fn has_injections(&self) -> bool {
-        !self.periods.active().is_empty()
-    }
-
-    /// Returns `true` if no fault affects the processes, the clock or the disk of `host`.
-    pub fn is_healthy(&self, host: Name) -> bool {
-        !self.dead.contains(&host) && !self.any(|action| action.hosts().contains(&host) && action.cut_links().is_none())
-    }
-
-    /// Returns `true` if `host` is dead or paused.
-    pub fn is_stopped(&self, host: Name) -> bool {
-        self.dead.contains(&host)
-            || self.any(|action| matches!(action, Action::Pause { hosts } if hosts.contains(&host)))
-    }
-
-    /// Returns `true` if the links between `a` and `b` have no fault.
-    pub fn are_connected(&self, a: Name, b: Name) -> bool {
-        a == b
-            || !self.any(|action| match action {
-                Action::Block { links } | Action::Shape { links, .. } => {
-                    links_between(a, b).iter().any(|link| links.contains(link))
-                }
-                Action::Impair { hosts, impairment, .. } if action.cut_links().is_none() => match &**impairment {
-                    Impairment::Message(message) if message.fate != MessageFate::Lost => hosts
-                        .iter()
-                        .any(|host| [(a, b), (b, a)].contains(&(*host, message.peer))),
-                    _ => false,
-                },
-                other => other
-                    .cut_links()
-                    .is_some_and(|links| links_between(a, b).iter().any(|link| links.contains(link))),
-            })
-    }
-
-    /// Returns `true` if traffic between `a` and `b` is blocked in both directions.
-    pub fn are_separated(&self, a: Name, b: Name) -> bool {
-        let is_blocked = |link| self.any(|action| action.cut_links().is_some_and(|links| links.contains(&link)));
-        links_between(a, b).into_iter().all(is_blocked)
-    }
-
-    fn any(&self, matches: impl Fn(&Action) -> bool) -> bool {
-        self.periods.active().values().any(matches)
-    }
-}
-
-fn links_between(a: Name, b: Name) -> [Link; 2] {
-    [Link { src: a, dst: b }, Link { src: b, dst: a }]
 }

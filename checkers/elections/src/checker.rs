@@ -299,9 +299,7 @@ impl Judge {
             })
             .collect();
         verdicts.sort_by_key(|(n, _)| *n);
-        let mut verdicts: Vec<_> = verdicts.into_iter().map(|(_, verdict)| verdict).collect();
-        crate::acquittal::acquit_without_faults(&mut verdicts, &self.state);
-        verdicts
+        verdicts.into_iter().map(|(_, verdict)| verdict).collect()
     }
 }
 

@@ -24,11 +24,15 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 /// Fewer changes without a fault can follow from one stall of the machine.
 const MIN_UNPROVOKED: usize = 4;
 
+fn noticeable_faults(state: &State) -> impl Iterator<Item = &LoggedFault> {
+    let faults = state.fault_log.faults().iter();
+    faults.filter(|fault| fault.is_noticeable(&state.header))
+}
+
 /// Returns the host and the end of `reign`, if no fault gave it a reason to end.
 fn needless_end(reign: &ReignInterval, state: &State) -> Option<(Name, Position)> {
     let (end, _) = reign.end.as_ref().filter(|(_, why)| *why != ReignEndReason::Died)?;
-    let faults = state.fault_log.faults().iter();
-    let faults = faults.filter(|fault| fault.is_active_in(reign.first_evidence.time, end.time));
+    let faults = noticeable_faults(state).filter(|fault| fault.is_active_in(reign.first_evidence.time, end.time));
     let actions: Vec<_> = faults.map(|fault| &fault.action).collect();
     let is_plain =
         |action: &&Action| action.cut_links().is_some() || matches!(action, Action::Kill { .. } | Action::Pause { .. });
@@ -56,7 +60,7 @@ fn tell(ends: &[(Name, Position)], title: String) -> Fact {
 }
 
 fn unprovoked(ends: &[(Name, Position)], state: &State) -> Option<Fact> {
-    let first_fault = state.fault_log.faults().iter().map(|fault| fault.from).min();
+    let first_fault = noticeable_faults(state).map(|fault| fault.from).min();
     let fault_free = state.phases.get(&RunPhase::Faults)?.time..first_fault.unwrap_or(Nanos::MAX);
     let mut before = ends.to_vec();
     before.retain(|(_, at)| fault_free.contains(&at.time));

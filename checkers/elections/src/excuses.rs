@@ -135,6 +135,7 @@ pub(crate) struct Rule<'a> {
     guarantee: Guarantee,
     reach: Reach,
     notice: Nanos,
+    is_endless: bool,
     /// The faults that the promise allows, and that are not too small for the fact.
     faults: Vec<&'a LoggedFault>,
 }
@@ -157,12 +158,20 @@ impl<'a> Rule<'a> {
             fault.is_noticeable(&state.header)
                 || (reach == Reach::Overlap && Nanos::ZERO < length && length <= fault.size())
         };
+        // The disk of one host keeps no healthy majority from replacing this host.
+        let is_beside_majority = |fault: &&LoggedFault| {
+            matches!(fault.kind, FaultKind::Disk | FaultKind::Point)
+                && !fact.majority.is_empty()
+                && !fault.action.hosts().iter().any(|host| fact.majority.contains(host))
+        };
+        let faults = allowed_faults(state, guarantee).filter(|fault| !is_beside_majority(fault));
         Rule {
             state,
             guarantee,
             reach,
             notice: notice_time(state),
-            faults: allowed_faults(state, guarantee).filter(is_large_enough).collect(),
+            is_endless: fact.is_endless,
+            faults: faults.filter(is_large_enough).collect(),
         }
     }
 
@@ -375,15 +384,8 @@ impl<'a> Rule<'a> {
 
     /// Returns `true` if something was missing until the end of the run.
     fn is_endless(&self, harm: Harm) -> bool {
-        let state = self.state;
-        match self.guarantee {
-            Guarantee::Progress | Guarantee::Stability => false,
-            _ if self.reach != Reach::Vacancy || state.is_at_end(harm.to, Nanos::ZERO) => true,
-            _ => {
-                let last = state.beliefs.reigns().last();
-                state.activity.jobs.is_none() && last.is_some_and(|last| last.first_evidence.time <= harm.from)
-            }
-        }
+        !matches!(self.guarantee, Guarantee::Progress | Guarantee::Stability)
+            && (self.is_endless || self.reach != Reach::Vacancy || self.state.is_at_end(harm.to, Nanos::ZERO))
     }
 }
 

@@ -21,6 +21,10 @@ pub(crate) struct Fact {
     pub from: Nanos,
     pub to: Nanos,
     pub overlap: Option<OverlapActivity>,
+    /// For a gap: whether nobody acted again until the end of the run.
+    pub is_endless: bool,
+    /// For a gap during a fault: the healthy hosts that could have acted.
+    pub majority: Vec<Name>,
 }
 
 /// States a fact of the default kind of `guarantee`, which lasts from its first event to its last one.
@@ -43,6 +47,8 @@ pub(crate) fn fact(
         from: evidence.first().map_or(Nanos::ZERO, |at| at.time),
         to: evidence.last().map_or(Nanos::ZERO, |at| at.time),
         overlap: None,
+        is_endless: false,
+        majority: Vec::new(),
     }
 }
 

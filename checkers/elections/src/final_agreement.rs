@@ -6,60 +6,51 @@
 //! If the hosts agreed before the final phase but their final answers contradict each other, the verdict is unknown. A
 //! new election may have changed the leader between the final answers. The verdict is unknown if a host did not answer,
 //! or if a fault was not healed.
-use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::facts::fact;
-use crate::findings::{Findings, count};
+use crate::findings::count;
+use crate::gap;
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::Belief;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::{Epoch, Event, Guarantee, Name, Role, Verdict, name};
+use splitbrain_core::{Epoch, Guarantee, Name, Role, Verdict, name};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::FinalAgreement.name(),
     about: "at the end all hosts agree on one leader and its epoch",
     applies: |header| header.hosts.iter().any(|host| host.accepts_operations),
-    new: || Box::new(FinalAgreement),
+    new: || Box::new(AtEnd(judge)),
 };
 
-struct FinalAgreement;
-
-impl Checker for FinalAgreement {
-    fn topics(&self) -> &'static [Topic] {
-        &[]
-    }
-
-    fn process_event(&mut self, _: &Event, _: &State) {}
-
-    fn finish(&mut self, state: &State) -> Verdict {
-        let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::FinalAgreement, why);
-        let Some(began) = state.phases.get(&RunPhase::Final) else {
-            return unknown("the run ended before the final phase");
-        };
-        match state.final_agreement() {
-            Agreement::Agreed(..) if state.sources.holders > 1 => {
-                let summary = format!(
-                    "{} of at most {} hosts led at the end",
-                    leaders(state),
-                    state.sources.holders
-                );
-                Verdict::new(CHECKER.name, summary, Vec::new())
-            }
-            Agreement::Agreed(leader, claim) => {
-                let hosts = count(state.final_answers.iter().count() as u64, "host", "hosts");
-                let summary = format!(
-                    "all {hosts} agreed on the leader {leader}{in_epoch}",
-                    leader = leader.host,
-                    in_epoch = in_epoch(claim.epoch)
-                );
-                Verdict::new(CHECKER.name, summary, Vec::new())
-            }
-            Agreement::Incomplete(missing) => unknown(&format!(
-                "{hosts} did not answer in the final phase",
-                hosts = name::format_list(missing)
-            )),
-            Agreement::Disagreed(why) => disagreed(state, &why, *began),
+fn judge(state: &State) -> Verdict {
+    let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::FinalAgreement, why);
+    let Some(began) = state.phases.get(&RunPhase::Final) else {
+        return unknown("the run ended before the final phase");
+    };
+    match state.final_agreement() {
+        Agreement::Agreed(..) if state.sources.holders > 1 => {
+            let summary = format!(
+                "{} of at most {} hosts led at the end",
+                leaders(state),
+                state.sources.holders
+            );
+            Verdict::new(CHECKER.name, summary, Vec::new())
         }
+        Agreement::Agreed(leader, claim) => {
+            let hosts = count(state.final_answers.iter().count() as u64, "host", "hosts");
+            let summary = format!(
+                "all {hosts} agreed on the leader {leader}{in_epoch}",
+                leader = leader.host,
+                in_epoch = in_epoch(claim.epoch)
+            );
+            Verdict::new(CHECKER.name, summary, Vec::new())
+        }
+        Agreement::Incomplete(missing) => unknown(&format!(
+            "{hosts} did not answer in the final phase",
+            hosts = name::format_list(missing)
+        )),
+        Agreement::Disagreed(why) => disagreed(state, &why, *began),
     }
 }
 
@@ -87,6 +78,11 @@ fn disagreed(state: &State, why: &str, began: Position) -> Verdict {
     if let Some(excuse) = state.recovery_obstacle() {
         return unknown(&excuse);
     }
+    if leaders(state) == 0
+        && let Some(why) = gap::lack_of_faults(state)
+    {
+        return Verdict::unknown(CHECKER.name, why);
+    }
     if waited < bound {
         return unknown("all hosts had agreed shortly before, so a new election may have just begun");
     }
@@ -101,9 +97,12 @@ fn disagreed(state: &State, why: &str, began: Position) -> Verdict {
     let title = format!("no agreement on a leader {bound} after all faults were healed: {why}");
     let evidence: Vec<Position> = state.final_answers.iter().map(|belief| belief.recorded_at).collect();
     let hosts: Vec<Name> = state.final_answers.iter().map(|belief| belief.host).collect();
-    let mut findings = Findings::default();
-    findings.add(fact(Guarantee::FinalAgreement, title, story, &evidence, &hosts));
-    findings.verdict(CHECKER.name, state, format!("in the final phase {why}"))
+    let found = fact(Guarantee::FinalAgreement, title, story, &evidence, &hosts);
+    Verdict::new(
+        CHECKER.name,
+        format!("in the final phase {why}"),
+        vec![found.judge(state)],
+    )
 }
 
 fn describe(belief: &Belief) -> String {

@@ -9,13 +9,15 @@
 use crate::excuses::notice_time;
 use crate::facts::{Fact, fact};
 use crate::findings::count;
+use crate::gap::{self, Gap, Sign};
 use crate::state::State;
+use splitbrain_analysis::activity::Act;
 use splitbrain_analysis::election_locks::NEAR;
+use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::sources::Source;
 use splitbrain_core::witness::LockChange;
-use splitbrain_core::{Guarantee, Name, Nanos};
+use splitbrain_core::{Guarantee, Nanos};
 
 /// Shortest gap that counts. Waiting replicas often ask the server only this often.
 const MIN_GAP: Nanos = Nanos::millis(500);
@@ -24,14 +26,6 @@ const MIN_GAPS: usize = 2;
 const MIN_SHARE: f64 = 0.25;
 /// Number of gaps that an anomaly quotes.
 const QUOTED_GAPS: usize = 3;
-
-/// A time without a leader.
-struct Gap {
-    /// The host that has stepped down.
-    host: Name,
-    from: Position,
-    to: Position,
-}
 
 fn applies(state: &State) -> bool {
     let deploy = &state.header.plan.deploy;
@@ -42,25 +36,14 @@ fn applies(state: &State) -> bool {
         && (!sources.has_keys || deploy.keys.is_some())
 }
 
-/// Returns the long gaps that no fault can have caused.
-fn fault_free_gaps(state: &State) -> Vec<Gap> {
-    let began = state.phases.get(&RunPhase::Faults).map_or(Nanos::MAX, |at| at.time);
+/// Returns the reigns around a gap that is long, and that no fault can have caused.
+fn idle_time(gap: &Gap, state: &State) -> Option<[Act; 2]> {
+    let (last, next) = (gap.last?, gap.next?);
+    let from = last.to.time;
     let shortest = MIN_GAP.max(Nanos(state.header.failure_timeout().0 / 2));
-    let mut gaps = Vec::new();
-    let mut last_end = None::<(Position, Name)>;
-    for reign in state.beliefs.reigns() {
-        let to = reign.first_evidence;
-        gaps.extend(last_end.map(|(from, host)| Gap { host, from, to }));
-        let Some((end, _)) = &reign.end else { break };
-        last_end = last_end.max(Some((*end, reign.host)));
-    }
-    gaps.retain(|Gap { from, to, .. }| {
-        let mut faults = state.fault_log.faults().iter();
-        from.time >= began
-            && to.time - from.time >= shortest
-            && !faults.any(|fault| fault.is_active_in(from.time - notice_time(state), to.time))
-    });
-    gaps
+    let is_idle = gap.from() == last.to && !gap.outlasts_chance() && gap.to() - from >= shortest;
+    let is_near = |fault: &LoggedFault| fault.is_active_in(from - notice_time(state), gap.to());
+    (is_idle && !state.fault_log.faults().iter().any(is_near)).then_some([last, next])
 }
 
 /// Returns `true` if the lock is taken for each run of a task, and no run is missing around `time`. The period is the
@@ -95,27 +78,29 @@ pub(crate) fn is_between_runs(state: &State, time: Nanos) -> bool {
 
 /// `fault_free` is the time of the run in which no fault was active.
 pub(crate) fn find(state: &State, fault_free: Nanos) -> Option<Fact> {
-    let gaps = applies(state).then(|| fault_free_gaps(state))?;
-    let idle = gaps
-        .iter()
-        .fold(Nanos::ZERO, |sum, gap| sum + (gap.to.time - gap.from.time));
+    let chances = applies(state).then(|| gap::fault_free_periods(state))?;
+    let gaps = gap::gaps(Sign::Claims, &Sign::Claims.acts(state), &chances, state);
+    let gaps: Vec<_> = gaps.iter().filter_map(|gap| idle_time(gap, state)).collect();
+    let length = |[last, next]: &[Act; 2]| next.from.time - last.to.time;
+    let idle = gaps.iter().fold(Nanos::ZERO, |sum, gap| sum + length(gap));
     if gaps.len() < MIN_GAPS || idle.as_secs_f64() < MIN_SHARE * fault_free.as_secs_f64() {
         return None;
     }
-    let quoted = &gaps[..gaps.len().min(QUOTED_GAPS)];
-    let mut story: Vec<_> = quoted
-        .iter()
-        .flat_map(|Gap { host, from, to }| {
-            [
-                format!("{host} stepped down (#{}).", from.index),
-                format!("The next leader came {} later (#{}).", to.time - from.time, to.index),
-            ]
-        })
-        .collect();
+    let mut story = Vec::new();
+    let mut evidence = Vec::new();
+    let mut hosts = Vec::new();
+    for gap @ [last, next] in gaps.iter().take(QUOTED_GAPS) {
+        story.push(format!("{} stepped down (#{}).", last.host, last.to.index));
+        story.push(format!(
+            "The next leader came {} later (#{}).",
+            length(gap),
+            next.from.index
+        ));
+        evidence.extend([last.to, next.from]);
+        hosts.push(last.host);
+    }
     story.push("If the lock is taken for each run of a schedule, add the key job to the table observe.".into());
     let times = count(gaps.len() as u64, "time", "times");
     let title = format!("the leader gave up {times} without a fault, and nobody led for {idle} of {fault_free}");
-    let evidence: Vec<_> = quoted.iter().flat_map(|gap| [gap.from, gap.to]).collect();
-    let hosts: Vec<_> = quoted.iter().map(|gap| gap.host).collect();
     Some(fact(Guarantee::Stability, title, story, &evidence, &hosts))
 }

@@ -67,9 +67,9 @@ impl Isolation {
 fn is_isolated(host: Name, state: &State) -> bool {
     let servers = state.header.hosts.iter().filter(|other| other.is_replica());
     let mut others = servers.filter(|other| other.name != host).peekable();
-    state.faults.is_healthy(host)
+    state.faults.now().is_healthy(host)
         && others.peek().is_some()
-        && others.all(|other| state.faults.are_separated(host, other.name))
+        && others.all(|other| state.faults.now().are_separated(host, other.name))
 }
 
 impl IsolatedWrites {
@@ -137,7 +137,7 @@ impl Checker for IsolatedWrites {
             (Body::Observe { host, .. }, Kind::Ok) => self.record_answer(*host, at, state),
             _ => {}
         }
-        if state.faults.last_change == Some(at) {
+        if state.faults.log.last_change == Some(at) {
             self.isolated.extract_if(|host, _| !is_isolated(*host, state));
         }
     }

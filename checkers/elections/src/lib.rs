@@ -19,12 +19,12 @@
 //! To add a checker, write a module with a [`CheckerInfo`] constant and give it a row in `ROWS`.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod acquittal;
 mod active_faults;
 mod address;
 mod blame;
 mod checker;
 mod clean_takeover;
+mod client_attempts;
 mod clients;
 mod convergence;
 mod coverage;
@@ -38,11 +38,11 @@ mod fatal_lines;
 mod figures;
 mod final_agreement;
 mod findings;
+mod gap;
 mod highest_leads;
 mod idle_lock;
 mod invariants;
 mod isolated_writes;
-mod job_gaps;
 mod jobs;
 mod judgement;
 mod keys;
@@ -60,7 +60,6 @@ mod overload;
 mod pending;
 mod phase_extender;
 mod progress;
-mod quiet_periods;
 mod quorum;
 mod rate;
 mod recovery;
@@ -72,6 +71,7 @@ mod signals;
 mod stability;
 mod standbys;
 mod starts;
+mod starvation;
 mod state;
 mod step_down;
 mod step_down_evidence;
@@ -86,7 +86,6 @@ mod turns;
 mod unjudged;
 mod witness;
 mod work;
-mod work_gaps;
 mod write_faults;
 mod write_log;
 mod write_order;
@@ -97,9 +96,9 @@ mod tests;
 pub use checker::{CheckerInfo, Judge};
 pub use coverage::IDLE_CLOCK_JUMPS;
 pub use figures::TOKEN_DECREASES;
-pub use job_gaps::JOB_OUTAGE;
 pub use judgement::rules;
 pub use phase_extender::phase_extender;
+pub use recovery::JOB_OUTAGE;
 
 /// Judges a complete history and returns one verdict for each checker that applies.
 pub fn judge<'a>(header: &Header, events: impl IntoIterator<Item = &'a Event>) -> Vec<Verdict> {
@@ -231,9 +230,8 @@ const ROWS: &[Row] = &[
     Row::of(jobs::ALONE).needs(|has| has.has_job_ends),
     Row::of(turns::ALONE).needs(|has| has.turn.is_some()),
     Row::of(starts::CHECKER).needs(|has| has.cadence == Cadence::Once),
-    Row::of(job_gaps::CHECKER).needs(|has| has.cadence == Cadence::Steady),
+    Row::of(recovery::JOBS).needs(|has| has.cadence == Cadence::Steady),
     Row::of(ticks::CHECKER).needs(|has| has.cadence == Cadence::Ticks),
-    Row::of(work_gaps::CHECKER).needs(|has| has.work.is_some()),
     Row::of(write_order::CHECKER),
     Row::of(takeovers::CHECKER),
     Row::of(disruptions::CHECKER),

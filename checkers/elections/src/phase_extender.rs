@@ -11,20 +11,21 @@
 //! that a pause excuses. The recovery phase therefore goes on in these cases:
 //!
 //! - A host works although it should not. The run waits for the end of all excuses, and then for a proof.
-//! - The work has not resumed since the last fault, or is so rare that the run has too few lines for a verdict.
+//! - A gap in the work, the jobs or the turns is open ([`recovery::has_open_gap`]).
+//! - A key has had no work since the last fault, or the run has too few lines of work for a verdict.
 //! - A fault of the network has interrupted the writes of a host, and TCP may still deliver one.
 //! - Two members lead. They get the time in which they must merge ([`crate::convergence`]).
 //! - A job runs for the second time, and a run of it has not finished.
 //! - The plan has effects but no work lines, so nothing shows a late writer, and an excuse still applies.
 //!
-//! The limit is the recovery bound, and at least three notice times. Open double work also gets the time of a proof.
-//! A lock of the jobs that has no expiry is awaited for the recovery bound after the last job.
+//! The limit is the recovery bound, and at least three notice times. Open double work also gets the time of a proof,
+//! and a gap gets the recovery bound from its start.
 use crate::checker::Checker;
 use crate::clean_takeover::CleanTakeover;
 use crate::convergence;
 use crate::excuses::{self, notice_time};
+use crate::recovery;
 use crate::state::State;
-use crate::stuck_lock;
 use crate::takeovers::Takeovers;
 use splitbrain_analysis::activity::Rhythm;
 use splitbrain_analysis::keys::Holders;
@@ -208,7 +209,7 @@ impl OpenAnomalies {
 
     /// A paused host needs one round of its work to show whether it goes on.
     fn awaits_work(&self, since: Nanos, now: Nanos) -> bool {
-        let patience = match self.state.has_steady_work() || self.has_silent_key() {
+        let patience = match self.has_silent_key() {
             true => self.state.max_recovery_time().unwrap_or_default(),
             false => self.round() * Rhythm::BEATS,
         };
@@ -216,10 +217,7 @@ impl OpenAnomalies {
     }
 
     fn awaits_rare_work(&self, now: Nanos) -> bool {
-        let goes_on = self
-            .rhythm()
-            .last
-            .is_some_and(|(last, _)| now < last.time + self.silence());
+        let goes_on = self.rhythm().last().is_some_and(|last| now < last + self.silence());
         goes_on && self.lines < PROOF_ROUNDS * self.strands()
     }
 
@@ -252,19 +250,6 @@ impl OpenAnomalies {
             self.next_job_check = now + JOB_INTERVAL;
         }
         now < self.next_job_check
-    }
-
-    fn awaits_release(&self, now: Nanos) -> bool {
-        let state = &self.state;
-        let jobs = state
-            .activity
-            .jobs
-            .as_ref()
-            .filter(|_| state.sources.cadence == Cadence::Steady);
-        jobs.zip(state.max_recovery_time()).is_some_and(|(jobs, bound)| {
-            let last = jobs.starts.last().map_or(Nanos::ZERO, |start| start.time);
-            now < last + bound + ANSWER_TIME && stuck_lock::suspects(jobs, state).any(|grant| grant.from().time > last)
-        })
     }
 
     fn has_excused_effects(&self, now: Nanos) -> bool {
@@ -314,7 +299,7 @@ impl PhaseExtender for OpenAnomalies {
         };
         let limit = (notice_time(&self.state) * 3).max(self.state.max_recovery_time().unwrap_or_default());
         let awaits_proof = now < began + limit + self.round() * PROOF_ROUNDS && self.has_open_double_work(now);
-        let awaits_release = self.awaits_release(now);
+        let has_open_gap = recovery::has_open_gap(now, &self.state);
         let awaits_merger = self.state.promise_for(Guarantee::Convergence).is_some()
             && (self.state.beliefs.leaders().iter().count() > 1 || self.has_stray_work(now))
             && now < convergence::deadline(&self.state, began);
@@ -325,6 +310,6 @@ impl PhaseExtender for OpenAnomalies {
                 || self.has_excused_effects(now)
                 || self.has_open_job(now)
         };
-        awaits_proof || awaits_release || awaits_merger || (now < began + limit && is_open())
+        awaits_proof || has_open_gap || awaits_merger || (now < began + limit && is_open())
     }
 }

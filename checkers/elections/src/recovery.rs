@@ -1,206 +1,251 @@
-//! Checks that a leader emerges after all faults are healed, and measures how long the system had no leader.
+//! Checks that the system recovers whenever no fault is active: a leader emerges, and the work resumes and goes on.
 //!
-//! Violation: no leader emerged within the promised time after all faults were healed. As proof, the checker needs a
-//! "not leader" answer from every host that accepts status requests. These requests must have been sent after the
-//! recovery deadline. The same bound holds between faults ([`crate::quiet_periods`]).
+//! A later fault can free an election that was stuck, so the periods between two faults count like the end of the run.
 //!
-//! The checker measures:
-//! - The recovery time: the time from the start of the recovery phase until the final leader reports that it leads. The
-//!   recovery time is zero if the final leader led during the whole recovery phase.
-//! - The failover times: the time from each fault that disabled a leader until a new leader is available.
-//! - The downtime: the percentage of the fault injection phase in which no leader was available
+//! The verdict is unknown if a host did not answer, a fault was not healed, a restart was slow, or the run was aborted
+//! ([`State::recovery_obstacle`]). It is also unknown if the run has ended in a gap, before its bound.
+//!
+//! The figures are estimates, and do not affect the verdict:
+//! - The recovery time: from the start of the recovery phase until the final leader reports that it leads.
+//! - The failover times: from each fault that disabled a leader until a new leader is available.
+//! - The downtime: the percentage of the faults phase in which no leader was available
 //!   ([`splitbrain_core::failover`]).
-//!
-//! The verdict is unknown if a host did not answer, a fault was not healed, or the run was aborted. A slow restart can
-//! also explain a missing leader. If restarting a host took more than half of the time allowed for recovery, a missing
-//! leader gives the verdict `unknown`. There is no violation if any host, even an old leader, claimed to lead within
-//! the promised time. The reported times and percentages are estimates and do not affect the verdict.
-use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::facts::fact;
+use crate::checker::{AtEnd, CheckerInfo};
+use crate::facts::Fact;
 use crate::figures::{figure, percentiles};
 use crate::final_agreement::in_epoch;
-use crate::findings::{Findings, count};
-use crate::quiet_periods::QuietPeriods;
+use crate::findings::count;
+use crate::gap::{self, Found, Gap, GapRow, Sign};
 use crate::state::State;
+use crate::table::Kind;
+use crate::{progress, starvation, stuck_lock};
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::verdict::Measurement;
-use splitbrain_core::{Epoch, Event, Guarantee, Name, Nanos, Role, SmallMap, Verdict, name};
-use std::collections::BTreeMap;
+use splitbrain_core::{Guarantee, Nanos, Verdict};
+
+const NAME: &str = Guarantee::Recovery.name();
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
-    name: Guarantee::Recovery.name(),
-    about: "a leader emerges within the promised time whenever all faults are healed",
+    name: NAME,
+    about: "a leader emerges, and its work resumes, within the promised time whenever all faults are healed",
     applies: |header| header.hosts.iter().any(|host| host.accepts_operations),
-    new: || Box::<Recovery>::default(),
+    new: || Box::new(AtEnd(judge_leaders)),
 };
 
-#[derive(Default)]
-struct Recovery {
-    /// For each host and epoch, the first event of the recovery phase in which the host claimed to lead.
-    claims: BTreeMap<(Name, Epoch), Position>,
-    first_claim: Option<Position>,
-    /// Each host's first "not leader" answer to a request that was sent after the recovery deadline.
-    idle: SmallMap<Name, Position>,
-    quiet_periods: QuietPeriods,
+pub(crate) const JOBS: CheckerInfo = CheckerInfo {
+    name: NAME,
+    about: "jobs resume within the promised time whenever all faults are healed",
+    applies: |_| true,
+    new: || Box::new(AtEnd(judge_jobs)),
+};
+
+/// Name of the figure with the longest time without a job, or zero if this time is within the normal rhythm.
+pub const JOB_OUTAGE: &str = "job outage max";
+
+const ROW: GapRow = GapRow {
+    chances: |_, state| gap::fault_free_periods(state),
+    bound: |gap, state| {
+        // Without a promise, only a gap through the whole recovery phase counts.
+        let [began, ended] = [RunPhase::Recovery, RunPhase::Final].map(|phase| state.start_of(phase));
+        let covers_phase = gap.from().time <= began && ended < gap.to();
+        state.max_recovery_time().or(covers_phase.then(|| ended - began))
+    },
+    describe,
+};
+
+fn describe(gap: &Gap, bound: Nanos, proof: &[Position], state: &State) -> Result<Fact, String> {
+    let sign = gap.sign;
+    let lack = sign.lack(state);
+    let healed = state.start_of(RunPhase::Recovery);
+    let rhythm = sign.rhythm(state);
+    if gap.since(state) + bound > healed
+        && let Some(why) = state.recovery_obstacle()
+    {
+        return Err(format!("{lack}, but {why}"));
+    } else if let Some(why) = gap::lack_of_faults(state)
+        && !sign.is_always_due(state)
+    {
+        return Err(why);
+    } else if let Some(usual) = rhythm
+        .filter(|rhythm| rhythm.is_too_rare_for(bound))
+        .and_then(|r| r.usual_gap())
+    {
+        let unit = state.sources.unit();
+        return Err(format!(
+            "{lack} within {bound} after a fault, but {unit}s start only every {usual}: increase -o recovery"
+        ));
+    }
+    let follows_healing = gap.from().time <= healed
+        && proof.iter().any(|at| at.time >= healed + bound)
+        && (rhythm.is_none() || !state.fault_log.faults().is_empty());
+    let mut title = match follows_healing {
+        true => format!("{lack} within {bound} after all faults were healed"),
+        false => format!("{lack} within {bound}, although no fault was active"),
+    };
+    if rhythm.is_some() && gap.next.is_none() {
+        title += ", and none until the end of the run";
+    }
+    let mut found = gap.describe(Guarantee::Recovery, title, "no fault was active", proof, state);
+    if sign == Sign::Claims && !follows_healing {
+        found.kind = Kind::QuietVacancy;
+    } else if sign == Sign::Jobs && gap.next.is_none() {
+        stuck_lock::explain(&mut found, state);
+    }
+    Ok(found)
 }
 
-impl Recovery {
-    /// If all hosts answered "not leader" and no leader emerged in time, returns these answers as proof.
-    fn leaderless(&self, state: &State) -> Option<Vec<Position>> {
-        let answers = state.observed_hosts().map(|host| self.idle.get(&host).copied());
-        let idle: Vec<Position> = answers.collect::<Option<_>>()?;
-        let in_time = self
-            .first_claim
-            .is_some_and(|claim| idle.iter().any(|answer| claim < *answer));
-        (!idle.is_empty() && !in_time).then_some(idle)
-    }
+/// Returns the time of the last beat of `sign`, if the next one is overdue at `now`.
+fn overdue_since(sign: Sign, now: Nanos, state: &State) -> Option<Nanos> {
+    let rhythm = sign.rhythm(state)?;
+    let last = rhythm.last()?;
+    (sign.is_watched(state) && now > last + rhythm.overdue()).then_some(last)
+}
 
-    fn violation(&self, state: &State, began: Position, mut evidence: Vec<Position>) -> Verdict {
-        let deadline = match state.max_recovery_time() {
-            Some(bound) => format!("within {bound} after all faults were healed"),
-            None => "after all faults were healed".to_string(),
-        };
-        let hosts: Vec<Name> = state.observed_hosts().collect();
-        let mut story = vec![
-            format!(
-                "All faults were healed, and the recovery phase began (#{event}).",
-                event = began.index
-            ),
-            format!(
-                "Later, {hosts} answered that they do not lead.",
-                hosts = name::format_list(hosts.iter().copied())
-            ),
-        ];
-        if let Some(claim) = self.first_claim {
-            let late = claim.time - began.time;
-            let index = claim.index;
-            story.push(format!(
-                "The first leader was elected {late} after the recovery phase began (#{index})."
-            ));
-            evidence.push(claim);
-        }
-        evidence.push(began);
-        let title = format!("no leader was elected {deadline}");
-        let mut findings = Findings::default();
-        findings.add(fact(Guarantee::Recovery, title, story, &evidence, &hosts));
-        findings.verdict(CHECKER.name, state, format!("no leader was elected {deadline}"))
-    }
+/// Returns `true` if the recovery phase must go on, because a gap is open and within its bound. One last job is no
+/// recovery, so a gap stays open until two beats have followed the faults.
+pub(crate) fn has_open_gap(now: Nanos, state: &State) -> bool {
+    let healed = state.start_of(RunPhase::Recovery);
+    let changed = state.faults.log.last_change.map_or(Nanos::ZERO, |at| at.time);
+    let bound = state.max_recovery_time().unwrap_or_default();
+    let is_open = |sign: Sign| {
+        sign.rhythm(state).is_some_and(|rhythm| {
+            let has_stopped = rhythm.previous < changed || overdue_since(sign, now, state).is_some();
+            let deadline = rhythm.last().unwrap_or_default().max(healed) + bound;
+            has_stopped && now < deadline && sign.is_watched(state) && !rhythm.is_too_rare_for(bound)
+        })
+    };
+    is_open(Sign::Work) || is_open(Sign::Jobs) || starvation::is_suspected(now, bound, state)
+}
 
-    fn judge(&self, state: &State) -> Verdict {
-        let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::Recovery, why);
-        let Some(began) = state.phases.get(&RunPhase::Recovery) else {
-            return unknown("the run ended before the recovery phase");
-        };
-        if let Some(evidence) = self.leaderless(state) {
-            return match state.recovery_obstacle() {
-                Some(reason) => unknown(&format!("no leader was elected, but {reason}")),
-                None => self.violation(state, *began, evidence),
-            };
-        }
-        if !state.phases.contains_key(&RunPhase::Final) {
-            return unknown("the run ended during the recovery phase");
-        }
-        match self.recovered(state) {
-            Some((leader, Nanos::ZERO)) => Verdict::new(
-                CHECKER.name,
-                format!("{leader} led before and after the faults were healed"),
-                Vec::new(),
-            ),
-            Some((leader, time)) => Verdict::new(
-                CHECKER.name,
-                format!("{leader} became the leader {time} after all faults were healed"),
-                Vec::new(),
-            ),
-            None if self.first_claim.is_some() && state.is_released_often() => {
-                let time = self.first_claim.map_or(Nanos::ZERO, |claim| claim.time - began.time);
-                let summary = format!("the lock was taken {time} after all faults were healed");
-                Verdict::new(CHECKER.name, summary, Vec::new())
-            }
-            None if self.first_claim.is_some() => {
-                unknown("a leader was elected, but the hosts did not agree on one leader in the final phase")
-            }
-            None => {
-                let silent = "not every host answered that it does not lead".to_string();
-                unknown(&format!(
-                    "no leader is known, but {}",
-                    state.recovery_obstacle().unwrap_or(silent)
-                ))
-            }
-        }
-    }
+/// Returns a doubt if the run has ended in a gap of `sign`.
+fn undecided(sign: Sign, state: &State) -> Option<String> {
+    let end = state.phases.get(&RunPhase::Final)?.time;
+    let last = overdue_since(sign, end, state)?;
+    let why = state
+        .recovery_obstacle()
+        .unwrap_or("the run ended before the bound".into());
+    let open = format!("{} after {last:#}, but {why}", sign.lack(state));
+    sign.run_out(last, state).or(Some(open))
+}
 
-    fn recovered(&self, state: &State) -> Option<(String, Nanos)> {
-        let began = state.phases.get(&RunPhase::Recovery)?;
-        let Agreement::Agreed(leader, claim) = state.final_agreement() else {
-            return None;
-        };
-        let host = leader.host;
-        let epoch = claim.epoch;
-        let led_before = state.beliefs.reigns().iter().rev().any(|reign| {
-            let confirmed = reign
-                .last_answered_operation
-                .is_some_and(|(invoked, _)| invoked > *began);
-            (reign.host, reign.claim.epoch) == (host, epoch) && reign.first_evidence <= *began && confirmed
-        });
-        let time = match led_before {
-            true => Nanos::ZERO,
-            false => self.claims.get(&(host, epoch))?.time - began.time,
-        };
-        Some((format!("{host}{}", in_epoch(epoch)), time))
+/// Returns the verdict about the gaps in `signs`. `outcome` is the summary if there are none, or else a doubt.
+pub(crate) fn verdict(signs: &[Sign], outcome: Result<String, String>, state: &State) -> Verdict {
+    let found = Found::default().with(&ROW, signs, state);
+    let mut found = found.with(&progress::WITHOUT_SUCCESSOR, signs, state);
+    if signs.contains(&Sign::Jobs) {
+        starvation::add_gaps(&mut found, &gap::fault_free_periods(state), state);
+    }
+    let undecided = || signs.iter().find_map(|sign| undecided(*sign, state));
+    let doubt = found.doubt.take().or_else(undecided);
+    let anomalies = found.anomalies();
+    let summary = match &anomalies[..] {
+        [] => doubt.map_or(outcome, Err),
+        [only] => Ok(only.title.clone()),
+        all => Ok(format!(
+            "no recovery in time in {}",
+            count(all.len() as u64, "period", "periods")
+        )),
+    };
+    match summary {
+        Ok(summary) => Verdict::new(NAME, summary, anomalies),
+        Err(why) => state.no_evidence_verdict(NAME, Guarantee::Recovery, &why),
     }
 }
 
-impl Checker for Recovery {
-    fn topics(&self) -> &'static [Topic] {
-        &[Topic::Follower, Topic::Leader]
+/// Returns the start of the recovery phase, or a doubt if this phase has not ended.
+pub(crate) fn completed_phase(state: &State) -> Result<Nanos, String> {
+    match [RunPhase::Recovery, RunPhase::Final].map(|phase| state.phases.get(&phase)) {
+        [Some(began), Some(_)] => Ok(began.time),
+        [Some(_), None] => Err("the run ended during the recovery phase".into()),
+        [None, _] => Err("the run ended before the recovery phase".into()),
     }
+}
 
-    fn process_event(&mut self, event: &Event, state: &State) {
-        self.quiet_periods.apply_event(event, state);
-        let (Some(belief), Some(began)) = (&state.belief_from_event, state.phases.get(&RunPhase::Recovery)) else {
-            return;
-        };
-        if let Some(claim) = belief.leadership_claim() {
-            self.first_claim.get_or_insert(belief.recorded_at);
-            self.claims
-                .entry((belief.host, claim.epoch))
-                .or_insert(belief.recorded_at);
-        } else if let Some(invoked) = belief.invoked_at
-            && belief.status.role != Role::Leader
-        {
-            let late = match state.max_recovery_time() {
-                Some(bound) => invoked.time >= began.time + bound,
-                None => state.phases.contains_key(&RunPhase::Final),
-            };
-            if late {
-                self.idle.get_or_insert(belief.host, || belief.recorded_at);
-            }
-        }
-    }
+/// Returns the final leader, and the time that it needed in the recovery phase.
+fn final_leader(state: &State) -> Option<(String, Nanos)> {
+    let began = *state.phases.get(&RunPhase::Recovery)?;
+    let Agreement::Agreed(leader, claim) = state.final_agreement() else {
+        return None;
+    };
+    let mut reigns = state.beliefs.reigns().iter();
+    let first = reigns.find(|reign| {
+        (reign.host, reign.claim.epoch) == (leader.host, claim.epoch) && reign.definitely_led_until() > began
+    })?;
+    let name = format!("{}{}", leader.host, in_epoch(claim.epoch));
+    Some((name, first.first_evidence.time - began.time))
+}
 
-    fn finish(&mut self, state: &State) -> Verdict {
-        let mut verdict = self.judge(state);
-        let mut found = self.quiet_periods.anomalies(state);
-        if !found.is_empty() {
-            let periods = count(found.len() as u64, "period", "periods");
-            let summary = format!(
-                "no leader in time in {periods} without a fault; at the end, {}",
-                verdict.summary
-            );
-            found.append(&mut verdict.anomalies);
-            let merged = Verdict::new(CHECKER.name, summary, found);
-            verdict = Verdict {
-                validity: verdict.validity.max(merged.validity),
-                ..merged
-            };
+fn outcome_of_leaders(state: &State) -> Result<String, String> {
+    let began = completed_phase(state)?;
+    let mut reigns = state.beliefs.reigns().iter();
+    let first = reigns.find(|reign| reign.definitely_led_until().time >= began);
+    match (final_leader(state), first) {
+        (Some((leader, Nanos::ZERO)), _) => Ok(format!("{leader} led before and after the faults were healed")),
+        (Some((leader, time)), _) => Ok(format!(
+            "{leader} became the leader {time} after all faults were healed"
+        )),
+        (None, Some(reign)) if state.is_released_often() => {
+            let time = reign.first_evidence.time - began;
+            Ok(format!("the lock was taken {time} after all faults were healed"))
         }
-        if let Some((_, time)) = self.recovered(state) {
-            verdict.measurements.push(figure("recovery", time.as_secs_f64(), "s"));
+        (None, Some(_)) => {
+            Err("a leader was elected, but the hosts did not agree on one leader in the final phase".into())
         }
-        verdict.measurements.extend(availability(state));
-        verdict
+        (None, None) => {
+            let silent = "not every host answered that it does not lead".into();
+            Err(format!(
+                "no leader is known, but {}",
+                state.recovery_obstacle().unwrap_or(silent)
+            ))
+        }
     }
+}
+
+fn judge_leaders(state: &State) -> Verdict {
+    let signs = [Sign::Claims, Sign::Work, Sign::Clients];
+    let mut verdict = verdict(&signs, outcome_of_leaders(state), state);
+    let time = final_leader(state).map(|(_, time)| figure("recovery", time.as_secs_f64(), "s"));
+    verdict.measurements = time.into_iter().chain(availability(state)).collect();
+    verdict
+}
+
+fn outcome_of_jobs(state: &State) -> Result<String, String> {
+    let unit = state.sources.unit();
+    let began = completed_phase(state)?;
+    match &state.jobs().starts[..] {
+        [] | [_] => Err(format!("fewer than two {unit}s ran: increase the plan's time-limit")),
+        starts => match starts.iter().find(|start| start.time > began) {
+            Some(start) => Ok(format!(
+                "a {unit} ran {} after all faults were healed",
+                start.time - began
+            )),
+            None => Err(format!(
+                "no {unit} ran after the time limit: give the program {unit}s for the whole run"
+            )),
+        },
+    }
+}
+
+fn judge_jobs(state: &State) -> Verdict {
+    let log = state.jobs();
+    let mut verdict = verdict(&[Sign::Jobs], outcome_of_jobs(state), state);
+    let (Some(end), [_, _, ..]) = (state.phases.get(&RunPhase::Final), &log.starts[..]) else {
+        return verdict;
+    };
+    let gaps = log.gaps_by_fault(&state.fault_log, end.time);
+    let mut add = |name: &str, time: Nanos| verdict.measurements.push(figure(name, time.as_secs_f64(), "s"));
+    if let Some(longest) = gaps.iter().map(|(_, gap)| gap.duration).max() {
+        add("longest time without a job", longest);
+        add(JOB_OUTAGE, log.rhythm.outage(longest));
+    }
+    for (fault, gap) in gaps {
+        add(
+            &format!("time without a job (fault {})", fault.id.unwrap_or_default()),
+            gap.duration,
+        );
+    }
+    verdict
 }
 
 pub(crate) fn availability(state: &State) -> Vec<Measurement> {

@@ -64,21 +64,22 @@ impl Checker for Stability {
             .and_then(|belief| belief.status.epoch)
             .unwrap_or(Epoch::NONE)
             .max(self.highest);
-        let is_new_epoch = std::mem::replace(&mut self.highest, epoch) < epoch;
-        let is_election = std::mem::replace(&mut self.reigns, state.beliefs.reigns().len()) < self.reigns;
-        if !state.faults.is_empty() || !state.phases.contains_key(&RunPhase::Faults) {
+        let is_new_epoch = self.highest < epoch;
+        let is_election = self.reigns < state.beliefs.reigns().len();
+        (self.highest, self.reigns) = (epoch, state.beliefs.reigns().len());
+        if !state.faults.now().is_empty() || !state.phases.contains_key(&RunPhase::Faults) {
             return;
         }
         let bound = state.failover_bound().unwrap_or(Nanos::MAX);
         // The history of a key can have no event for long, also around the end of the time for a failover.
-        if let Some(end) = state.faults.last_change.map(|healed| healed.time + bound)
+        if let Some(end) = state.faults.log.last_change.map(|healed| healed.time + bound)
             && (event.time - elapsed..event.time).contains(&end)
             && state.plan_sources.has_keys
         {
             self.after_healing.duration += elapsed - (event.time - end);
             elapsed = event.time - end;
         }
-        let changes = match state.faults.last_change {
+        let changes = match state.faults.log.last_change {
             Some(healed) if event.time <= healed.time + bound => &mut self.after_healing,
             _ => &mut self.fault_free,
         };

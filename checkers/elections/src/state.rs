@@ -9,7 +9,7 @@ use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_analysis::steps::CaughtSteps;
-use splitbrain_analysis::timeline::Impacts;
+use splitbrain_analysis::timeline::{Answers, Electorate, Impacts};
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs, ReignInterval};
@@ -98,10 +98,7 @@ pub(crate) struct State {
     /// Hosts that the runner no longer tries to restart, each with its `abandoned` event.
     pub abandoned: BTreeMap<Name, Position>,
     progress_bound: Option<Nanos>,
-    pub lease_bound: Option<Nanos>,
-    /// Maps each restarted host to the event in which it first reported its role after the restart. The value is `None`
-    /// while the host is still starting.
-    startups: SmallMap<Name, Option<Position>>,
+    pub answers: Answers,
     /// Time of the first request that the tap has seen of each replica since its last start.
     pub first_requests: SmallMap<Name, Nanos>,
     /// Time and name of the last step of each replica that its server has refused.
@@ -178,8 +175,7 @@ impl State {
             leader_hits: LeaderHits::default(),
             abandoned: BTreeMap::new(),
             progress_bound: header.guarantee_time_bound(Guarantee::Progress),
-            lease_bound: crate::estimates::lease_bound(header),
-            startups: SmallMap::default(),
+            answers: Answers::default(),
             first_requests: SmallMap::default(),
             last_refusals: SmallMap::default(),
             storage_starts: 0,
@@ -188,10 +184,8 @@ impl State {
         }
     }
 
-    /// Returns `false` if some kind of built-in servers has no majority that `counts`. A program may need each kind.
-    pub fn has_majority_of_each_kind(&self, counts: impl Fn(&Name) -> bool) -> bool {
-        let has_majority = |hosts: &Vec<Name>| hosts.iter().filter(|host| counts(host)).count() * 2 > hosts.len();
-        self.server_kinds.iter().all(has_majority)
+    pub fn electorate(&self) -> Electorate {
+        Electorate::new(&self.header, self.receiver)
     }
 
     /// Returns `true` if the lock can be in a shared folder, from which no partition cuts a leader off.
@@ -230,10 +224,8 @@ impl State {
             self.newest_reigns.insert(reign.host, self.known_reigns);
             self.known_reigns += 1;
         }
-        if let Some(belief) = &self.belief_from_event
-            && let Some(startup) = self.startups.get_mut(&belief.host)
-        {
-            startup.get_or_insert(belief.recorded_at);
+        if let Some(belief) = &self.belief_from_event {
+            self.answers.add(belief);
         }
         if self.phase >= Some(RunPhase::Final)
             && let (Some(belief), Some(began)) = (&self.belief_from_event, self.phases.get(&RunPhase::Final))
@@ -253,6 +245,7 @@ impl State {
         self.holders.apply_event(event);
         self.pauses.apply_event(event);
         self.fault_log.apply_event(event, &self.faults.periods);
+        self.faults.log.apply_event(event, &self.fault_log, &self.header);
         self.fault_effects.apply_event(event);
         self.expected_exits.apply_event(event);
         self.caught_steps.apply_event(event, self.sources);
@@ -300,7 +293,7 @@ impl State {
                 self.abandoned.remove(host);
                 self.first_requests.remove(host);
                 if *incarnation > 1 {
-                    self.startups.insert(*host, None);
+                    self.answers.note_restart(*host);
                 }
             }
             Body::Abandoned { host, .. } => drop(self.abandoned.insert(*host, at)),
@@ -317,13 +310,9 @@ impl State {
             .map(|host| host.name)
     }
 
-    /// Finds the host in `hosts` that most recently finished a restart. Returns the end of the restart and the host's
-    /// name. A restart ends when the host first reports its role. On a loaded machine, the restart of a JVM can take 30
-    /// s.
-    pub fn last_finished_restart(&self, hosts: impl Iterator<Item = Name>) -> Option<(Position, Name)> {
-        hosts
-            .filter_map(|host| Some(((*self.startups.get(&host)?)?, host)))
-            .max()
+    /// Returns the time at which `phase` began, or [`Nanos::MAX`].
+    pub fn start_of(&self, phase: RunPhase) -> Nanos {
+        self.phases.get(&phase).map_or(Nanos::MAX, |at| at.time)
     }
 
     /// Returns the failovers and the times without a leader so far.
@@ -365,14 +354,6 @@ impl State {
     /// Only the checkers of jobs may call this.
     pub fn jobs(&self) -> &JobLog {
         self.activity.jobs.as_ref().expect("the run has jobs")
-    }
-
-    pub fn has_steady_work(&self) -> bool {
-        let rhythm = &self.activity.work.rhythm;
-        rhythm.is_steady(&self.fault_log)
-            && self
-                .max_recovery_time()
-                .is_some_and(|bound| !rhythm.is_too_rare_for(bound))
     }
 
     /// Returns the shifts of all workers. If no replica has ever shown a step-down, a long silence ends a shift too.
@@ -524,7 +505,8 @@ impl State {
         if let Some(first) = self.faults.periods.first_unhealed() {
             return Some(format!("the history does not show that fault {first} was healed"));
         }
-        let (end, host) = self.last_finished_restart(self.observed_hosts())?;
+        let hosts: Vec<_> = self.observed_hosts().collect();
+        let (end, host) = self.answers.last_startup(&hosts, Nanos::MAX)?;
         let time = end.time.since(self.phases.get(&RunPhase::Recovery)?.time);
         // A slow restart leaves too little time for an election.
         (time * 2 > self.max_recovery_time()?).then(|| format!("the restarted host {host} first answered after {time}"))

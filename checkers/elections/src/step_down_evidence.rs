@@ -47,7 +47,8 @@ impl StepDownEvidence {
             } => self.is_missing = false,
             Body::Exited { host, crash, .. } if self.are_candidates_observed => {
                 let is_recent = |time: Nanos| event.time <= time + EXIT_WINDOW;
-                let is_disturbed = !faults.is_empty() || faults.last_change.is_some_and(|at| is_recent(at.time));
+                let is_disturbed =
+                    !faults.now().is_empty() || faults.log.last_change.is_some_and(|at| is_recent(at.time));
                 let reign = beliefs.reigns().iter().rev().find(|reign| reign.host == host);
                 let reign = reign.filter(|reign| crash && reign.incarnation == beliefs.incarnation(host));
                 self.is_exit_a_step_down = reign.is_some_and(|reign| match &reign.end {
@@ -61,9 +62,9 @@ impl StepDownEvidence {
                     self.outcasts.insert(host);
                 }
             }
-            Body::Started { host, .. } if !faults.has_injections() => drop(self.outcasts.remove(&host)),
+            Body::Started { host, .. } if !faults.now().has_injections() => drop(self.outcasts.remove(&host)),
             Body::Elected { host, .. } => drop(self.outcasts.remove(&host)),
-            Body::Fault(_) if !faults.has_injections() => self.outcasts.clear(),
+            Body::Fault(_) if !faults.now().has_injections() => self.outcasts.clear(),
             _ => {
                 if let Body::Contradicted { host, line } = &event.body {
                     self.contradiction.get_or_insert((*host, line.clone()));

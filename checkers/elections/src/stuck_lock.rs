@@ -5,9 +5,11 @@
 //!
 //! - Earlier grants got an expiry, and this one never did.
 //! - The holder asks for the lock itself, so it does not know that it has it.
+use crate::facts::Fact;
 use crate::state::State;
 use splitbrain_analysis::activity::{JobLog, Rhythm};
 use splitbrain_analysis::grants::Grant;
+use splitbrain_core::event::Position;
 
 /// Returns the grant that has been stuck for longer than the jobs are ever silent.
 pub(crate) fn find<'a>(jobs: &JobLog, state: &'a State) -> Option<&'a Grant> {
@@ -35,7 +37,20 @@ pub(crate) fn suspects<'a>(jobs: &JobLog, state: &'a State) -> impl Iterator<Ite
 }
 
 /// Returns the grants of the same lock that have ended.
-fn earlier<'a>(grant: &'a Grant, state: &'a State) -> impl Iterator<Item = &'a Grant> {
+pub(crate) fn earlier<'a>(grant: &'a Grant, state: &'a State) -> impl Iterator<Item = &'a Grant> {
     let grants = state.grants.grants().iter();
     grants.filter(|other| (other.server, other.key()) == (grant.server, grant.key()) && other.end().is_some())
+}
+
+/// Adds the stuck lock, if there is one, to a fact about jobs that have stopped for good.
+pub(crate) fn explain(found: &mut Fact, state: &State) {
+    if let Some(grant) = find(state.jobs(), state) {
+        let Position { index, time } = grant.from();
+        let (server, key) = (grant.server, grant.key());
+        found.explanation.push(format!(
+            "{server} showed the lock '{key}' without an expiry from {time:#} (#{index}) until the end."
+        ));
+        found.evidence.push(index);
+        found.evidence.sort_unstable();
+    }
 }

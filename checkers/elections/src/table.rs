@@ -98,15 +98,13 @@ table! {
     /// no write is acknowledged for longer than `max-outage`
     Outage: Violation, None, [Outage];
 
-    /// no leader, job or acknowledged write comes in time
+    /// no leader, work, job or acknowledged write comes in time, or replicas starve
     Vacancy: Promised, Vacancy, [Progress, Recovery];
     /// no leader comes in time between two faults
     QuietVacancy: Promised, Vacancy, [Recovery];
     /// a majority has no leader, but a host with a fault can disturb its elections
     DisturbedVacancy: Hazard, None, [Progress];
-    /// steady work stops, although a host leads
-    Hang: Hazard, None, [Progress, Recovery];
-    /// nobody takes over from a leader that a fault has removed
+    /// nobody takes over, but the removed leader may still have its lock, or the system has no majority
     NoTakeover: Hazard, None, [Recovery];
     /// a replica does not get through its start
     StuckStart: Promised, Earlier, [Recovery];

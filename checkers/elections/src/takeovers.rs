@@ -5,19 +5,21 @@
 //!
 //! The phase extender uses the same rules to delay the healing until the answer is known.
 //!
-//! A missing takeover is a hazard of `recovery`. As proof, a standby that has reached a majority for the whole bound
-//! must answer a later request. Without such a standby, no system has to fail over.
+//! A missing takeover breaks `recovery` if the system [must fail over](must_fail_over), and is otherwise a hazard. As
+//! proof, a standby that has reached a majority for the whole bound must answer a later request. Without such a
+//! standby, no system has to fail over.
 use crate::checker::{Checker, CheckerInfo};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::count;
+use crate::progress::{NO_FAILOVER, must_fail_over};
 use crate::state::State;
 use crate::{table, witness};
 use splitbrain_analysis::election_locks::lock_servers;
 use splitbrain_analysis::keys::Holders;
+use splitbrain_analysis::timeline::{Conditions, Electorate};
 use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::event::{FaultStep, Position};
-use splitbrain_core::failover::servers;
 use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT};
 use splitbrain_core::plan::Subject;
 use splitbrain_core::sources::Cadence;
@@ -33,7 +35,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 
 /// Name of the figure that counts the removals in which no system has to fail over.
 pub const WITHOUT_MAJORITY: &str = "removals without a majority";
-/// Name of the figure that counts the hazards of this checker.
+/// Name of the figure that counts the anomalies of this checker.
 pub const WITHOUT_TAKEOVER: &str = "removals without a takeover";
 /// Bound of a system that declares none.
 const DEFAULT_BOUND: Nanos = Nanos::secs(15);
@@ -64,7 +66,7 @@ struct Removal {
     stale: Vec<Name>,
     /// Whether a verification has found the units of the victim stopped.
     has_exited: bool,
-    voters: Vec<Name>,
+    electorate: Electorate,
     /// The voters that have the lock, if the others are known to have none.
     lock_servers: Option<Vec<Name>>,
     is_removed: bool,
@@ -79,13 +81,6 @@ fn bound(state: &State) -> Nanos {
         .max_recovery_time()
         .max(state.failover_bound())
         .unwrap_or(DEFAULT_BOUND)
-}
-
-/// Returns the hosts that form majorities.
-fn voters(state: &State) -> Vec<Name> {
-    let mut hosts = state.header.hosts.clone();
-    hosts.retain(|host| Some(host.name) != state.receiver);
-    servers(&hosts)
 }
 
 fn is_candidate(name: Name, state: &State) -> bool {
@@ -111,7 +106,7 @@ impl Removal {
             }
             _ => false,
         };
-        self.has_exited || state.faults.is_stopped(self.victim) || self.faults.values().any(stops_program)
+        self.has_exited || state.faults.now().is_stopped(self.victim) || self.faults.values().any(stops_program)
     }
 
     /// Servers that the user describes may have no part in the election, unless they show locks.
@@ -120,11 +115,11 @@ impl Removal {
         if state.may_lock_in_folder() {
             return false;
         }
-        let is_lost = |host: Name| host == self.victim || state.faults.are_separated(self.victim, host);
+        let is_lost = |host: Name| host == self.victim || state.faults.now().are_separated(self.victim, host);
         let needs_servers = plan.subject() == Subject::Candidates
             || plan.deploy.server_system.is_some()
             || !state.grants.grants().is_empty();
-        let servers = self.lock_servers.as_ref().unwrap_or(&self.voters);
+        let servers = self.lock_servers.as_ref().unwrap_or(&self.electorate.voters);
         let is_silent = |action| witness::has_lost_its_server(self.victim, action, self.began.time, state);
         (servers.iter().copied().all(is_lost) && (needs_servers || state.observed_hosts().all(is_lost)))
             || (state.sources.leader.is_some() && self.faults.values().any(is_silent))
@@ -147,22 +142,22 @@ impl Removal {
         state.sources.leader.is_some() && !is_terminated && !leads
     }
 
+    fn has_majority(&self, standby: Name, now: &Conditions) -> bool {
+        let is_reached = |voter| voter != self.victim && !now.is_stopped(voter) && now.are_connected(standby, voter);
+        self.electorate.has_majority(is_reached)
+    }
+
     /// Two members have no majority without each other. Such a pair exists only to replace a member that has stopped.
     fn can_take_over(&self, standby: Name, state: &State) -> bool {
-        let faults = &state.faults;
-        let is_reached = |voter: &&Name| {
-            **voter != self.victim && !faults.is_stopped(**voter) && faults.are_connected(standby, **voter)
-        };
-        let is_pair = self.voters.len() == 2
-            && self.voters.contains(&self.victim)
-            && state.header.plan.subject() != Subject::Candidates;
-        let has_majority = self.voters.iter().filter(is_reached).count() * 2 > self.voters.len()
-            && state.has_majority_of_each_kind(|voter| is_reached(&voter));
+        let now = state.faults.now();
+        let voters = &self.electorate.voters;
+        let is_pair =
+            voters.len() == 2 && voters.contains(&self.victim) && state.header.plan.subject() != Subject::Candidates;
         standby != self.victim
             && !self.fellows.contains(&standby)
             && !self.stale.contains(&standby)
-            && !faults.is_stopped(standby)
-            && (has_majority || (is_pair && self.is_stopped(state)))
+            && !now.is_stopped(standby)
+            && (self.has_majority(standby, now) || (is_pair && self.is_stopped(state)))
     }
 
     fn note_successor(&mut self, event: &Event, state: &State) {
@@ -213,7 +208,8 @@ impl Removal {
         else {
             return;
         };
-        let started = state.last_finished_restart(state.observed_hosts().filter(|host| *host != self.victim));
+        let others: Vec<_> = state.observed_hosts().filter(|host| *host != self.victim).collect();
+        let started = state.answers.last_startup(&others, Nanos::MAX);
         // The observer of a program answers long before the program has got through its start.
         let first_request = state.first_requests.get(&answer.host).copied();
         let ready = started.map(|(at, _)| at.time).max(first_request);
@@ -239,8 +235,15 @@ impl Removal {
         ];
         let key = self.keys.first().filter(|_| state.sources.has_keys);
         story.extend(key.map(|key| format!("The key {key} had no successor.")));
-        story.push("If the system must not fail over here, set await-takeover = false.".into());
-        fact(Guarantee::Recovery, title, story, &[began, answer], &[victim]).of_kind(table::Kind::NoTakeover)
+        story.push(NO_FAILOVER.into());
+        let now = state.faults.now();
+        let is_due = must_fail_over(now.is_dead(victim), state) && self.has_majority(standby, now);
+        let kind = if is_due {
+            table::Kind::Vacancy
+        } else {
+            table::Kind::NoTakeover
+        };
+        fact(Guarantee::Recovery, title, story, &[began, answer], &[victim]).of_kind(kind)
     }
 }
 
@@ -307,7 +310,7 @@ impl Takeovers {
             let keys = keys_of(victim, holders, state);
             let is_semaphore = state.sources.holders > 1 && !state.sources.has_keys;
             let has_data = state.header.plan.deploy.has_clients() && step.action.cut_links().is_none();
-            let is_stale = |host: &Name| has_data && state.faults.are_separated(victim, *host);
+            let is_stale = |host: &Name| has_data && state.faults.now().are_separated(victim, *host);
             let leaders = state.beliefs.leaders().iter().copied();
             self.open.extend((!keys.is_empty()).then(|| Removal {
                 victim,
@@ -318,7 +321,7 @@ impl Takeovers {
                 fellows: leaders.filter(|_| is_semaphore).collect(),
                 stale: state.observed_hosts().filter(is_stale).collect(),
                 has_exited: false,
-                voters: voters(state),
+                electorate: state.electorate(),
                 lock_servers: lock_servers(&state.header.plan, &state.grants, state.beliefs.reigns()),
                 is_removed: false,
                 chance: None,

@@ -142,12 +142,6 @@ impl JobLog {
         self.key_ticks().is_some_and(|ticks| ticks.follow_clock)
     }
 
-    /// Returns the last start at or before `time`, and the next one.
-    pub fn starts_around(&self, time: Nanos) -> (Option<Position>, Option<Position>) {
-        let (before, after) = self.starts.split_at(self.starts.partition_point(|at| at.time <= time));
-        (before.last().copied(), after.first().copied())
-    }
-
     /// Returns the time from each start to the next one, or to `end`.
     pub fn gaps(&self, end: Nanos) -> impl Iterator<Item = Gap> {
         let normal = self.rhythm.overdue();

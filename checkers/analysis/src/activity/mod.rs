@@ -14,7 +14,7 @@ mod work;
 
 pub use jobs::{JobLog, JobRun, Runs};
 pub use missed_ticks::{KeyTicks, missing_rows};
-pub use rhythm::Rhythm;
+pub use rhythm::{Act, Rhythm};
 pub use turns::{Change, Mark, Turn, TurnLog, TurnWrite};
 pub use work::{Line, Shift, WorkLog};
 

@@ -14,11 +14,24 @@ const MIN_SPAN: Nanos = Nanos::millis(500);
 /// Shortest silence after which a beat is overdue.
 const MIN_SILENCE: Nanos = Nanos::secs(1);
 
+/// A time in which a host acted without a break.
+#[derive(Clone, Copy)]
+pub struct Act {
+    /// The host.
+    pub host: Name,
+    /// The first event.
+    pub from: Position,
+    /// The last event.
+    pub to: Position,
+}
+
 /// The beats of all replicas.
 #[derive(Default)]
 pub struct Rhythm {
-    /// The last beat, and its host.
-    pub last: Option<(Position, Name)>,
+    /// The beats. Those of one host that follow each other closely are one act.
+    pub acts: Vec<Act>,
+    /// Time of the last beat but one.
+    pub previous: Nanos,
     /// The gap that the plan states. A short run can show less than one.
     pub(super) stated: Nanos,
     /// The gaps, in classes of about equal lengths. A run can have millions, and the phase extender asks after each
@@ -48,13 +61,19 @@ impl Rhythm {
     pub(super) fn add(&mut self, at: Position, host: Name, faults: &FaultLog) {
         let faults = faults.faults();
         let first_fault = faults.first().map_or(Nanos::MAX, |fault| fault.from);
-        let last = self.last.replace((at, host)).map(|(last, _)| last.time);
+        let last = self.last();
+        let continued = self
+            .acts
+            .pop_if(|act| act.host == host && at.time < act.to.time + MIN_SILENCE);
+        let from = continued.map_or(at, |act| act.from);
+        self.acts.push(Act { host, from, to: at });
         if at.time < first_fault {
             self.first_span.get_or_insert((at.time, at.time)).1 = at.time;
             self.first_longest = self.first_longest.max(at.time - last.unwrap_or(at.time));
             self.first_beats += 1;
         }
         let Some(last) = last else { return };
+        self.previous = last;
         let gap = at.time - last;
         let fault_free = at.time.min(first_fault) - last;
         let class = self.class(gap);
@@ -72,6 +91,11 @@ impl Rhythm {
             self.later_longest = gap.max(self.later_longest);
             self.class(shorter).fault_free_time += shorter;
         }
+    }
+
+    /// Returns the time of the last beat.
+    pub fn last(&self) -> Option<Nanos> {
+        self.acts.last().map(|act| act.to.time)
     }
 
     /// The four highest bits select the class, so its gaps differ by at most an eighth.
@@ -133,10 +157,18 @@ impl Rhythm {
         faults.faults().iter().any(|fault| fault.is_active_in(time, overdue))
     }
 
-    /// Returns `true` if the activity went on up to the first fault, and its last beat is not far from a fault.
+    /// Returns `true` if the beat after the one at `time` was overdue before any fault.
+    pub fn is_before_faults(&self, time: Nanos, faults: &FaultLog) -> bool {
+        faults
+            .faults()
+            .first()
+            .is_none_or(|first| time + self.overdue() < first.from)
+    }
+
+    /// Returns `true` if the activity has shown its rhythm, and has kept it up to the first fault or its last beat.
     pub fn is_steady(&self, faults: &FaultLog) -> bool {
-        let ends = [self.first_span.map(|(_, last)| last), self.last.map(|(at, _)| at.time)];
-        self.is_shown() && ends.into_iter().flatten().all(|time| self.meets_fault(time, faults))
+        let is_kept = |(_, last): (Nanos, Nanos)| self.last() == Some(last) || self.meets_fault(last, faults);
+        self.is_shown() && self.first_span.is_some_and(is_kept)
     }
 }
 

@@ -1,7 +1,11 @@
 //! What the faults of a run did to its hosts. The checkers, the excuses and the causes all read it here.
 
+mod chances;
+mod conditions;
 mod effects;
 mod impacts;
 
+pub use chances::{Answers, Chance, ConditionLog};
+pub use conditions::{Conditions, Electorate, Majority};
 pub use effects::Effect;
 pub use impacts::{Impact, Impacts, Place, REACTION, notice_time};

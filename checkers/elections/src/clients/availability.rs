@@ -3,10 +3,13 @@
 //! A time without a success counts against the system only as far as a client has tried to write in it.
 use super::evidence::frequent_errors;
 use crate::checker::{AtEnd, CheckerInfo};
-use crate::facts::{Fact, fact};
+use crate::client_attempts::{attempted_time, attempts, evidence};
+use crate::facts::fact;
 use crate::figures::figure;
+use crate::gap::Sign;
+use crate::recovery;
 use crate::state::State;
-use splitbrain_analysis::clients::{ClientFigures, FaultFigures, Gap, Operation};
+use splitbrain_analysis::clients::{ClientFigures, FaultFigures, Gap};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::{Guarantee, Nanos, Verdict};
 
@@ -24,34 +27,9 @@ pub(crate) const RECOVERY: CheckerInfo = CheckerInfo {
     new: || Box::new(AtEnd(judge_recovery)),
 };
 
-/// Longest time from the end of a failed write to the next attempt of a client at a high rate.
-const RETRY_DELAY: Nanos = Nanos::millis(150);
-
-fn attempted_time(state: &State, gap: Gap) -> Nanos {
-    let timeout = state
-        .header
-        .plan
-        .deploy
-        .client
-        .clone()
-        .unwrap_or_default()
-        .operation_timeout();
-    state.clients.attempted_time(gap, RETRY_DELAY, timeout * 3)
-}
-
-fn describe(state: &State, gap: Gap, guarantee: Guarantee, title: String) -> Fact {
+fn describe_errors(from: Nanos, to: Nanos, state: &State) -> String {
     let log = &state.clients;
-    let to = gap.from + gap.duration;
-    let attempts = log
-        .attempts()
-        .filter(|attempt| attempt.end > gap.from && attempt.begin < to);
-    let event = |operation: Option<&Operation>| operation.map(|operation| log.source(operation).event);
-    let evidence: Vec<_> = event(attempts.clone().next())
-        .into_iter()
-        .chain(event(attempts.clone().next_back()))
-        .collect();
-    let story = vec![format!("In this time, {}.", frequent_errors(log, attempts))];
-    fact(guarantee, title, story, &evidence, &[]).lasting(gap.from, to)
+    format!("In this time, {}.", frequent_errors(log, attempts(from, to, log)))
 }
 
 fn judge_outage(state: &State) -> Verdict {
@@ -84,7 +62,16 @@ fn judge_outage(state: &State) -> Verdict {
                 "no write was acknowledged for {} ({}), and max-outage is {bound}",
                 gap.duration, fault.description
             );
-            describe(state, gap, Guarantee::Outage, title).judge(state)
+            let (from, to) = (gap.from, gap.from + gap.duration);
+            let story = vec![describe_errors(from, to, state)];
+            let found = fact(
+                Guarantee::Outage,
+                title,
+                story,
+                &evidence(from, to, &state.clients),
+                &[],
+            );
+            found.lasting(from, to).judge(state)
         })
         .collect();
     let summary = format!("the longest time without an acknowledged write was {writes}");
@@ -107,54 +94,31 @@ fn judge_outage(state: &State) -> Verdict {
     verdict
 }
 
-fn recovery(state: &State) -> Verdict {
-    let unknown = |why: &str| state.no_evidence_verdict(RECOVERY.name, Guarantee::Recovery, why);
+/// Returns the time from the start of the recovery phase to the first sign that writes succeed.
+fn recovery_time(state: &State) -> Result<Nanos, String> {
     let log = &state.clients;
-    let plan = &state.header.plan;
-    let (Some(began), Some(stopped)) = (state.phases.get(&RunPhase::Recovery), log.stopped_at) else {
-        return unknown("the run ended before the end of the recovery phase");
+    let (Some(began), Some(_)) = (state.phases.get(&RunPhase::Recovery), log.stopped_at) else {
+        return Err("the run ended before the end of the recovery phase".into());
     };
-    let acknowledged = log
-        .operations
-        .iter()
-        .filter(|operation| operation.is_acknowledged() && operation.end > began.time)
-        .map(|operation| operation.end);
+    let writes = log.operations.iter().filter(|operation| operation.is_acknowledged());
+    let first = writes.map(|write| write.end).filter(|end| *end > began.time).min();
     let probes = log.contents().filter(|read| read.is_writable).map(|read| read.began);
-    let gap = Gap {
-        duration: stopped - began.time,
-        from: began.time,
-        ended: false,
-    };
-    // The default bound of a plan that names no time is only a limit of patience.
-    let is_planned = plan.deploy.failure_timeout.is_some() || plan.options.contains_key(RECOVERY.name);
-    let bound = state
-        .max_recovery_time()
-        .filter(|bound| is_planned && gap.duration >= *bound);
-    let first = acknowledged.min();
-    let has_tried = || attempted_time(state, gap) * 10 > gap.duration * 9 && state.recovery_obstacle().is_none();
-    if let Some(bound) = bound.filter(|_| first.is_none() && has_tried()) {
-        let title = format!("no write was acknowledged within {bound} after all faults were healed");
-        let found = describe(state, gap, Guarantee::Recovery, title.clone());
-        return Verdict::new(RECOVERY.name, title, vec![found.judge(state)]);
-    }
-    let Some(time) = first.or(probes.min()).map(|time| time - began.time) else {
-        return unknown(
-            "no write was acknowledged after all faults were healed: a slow system needs the option recovery",
-        );
-    };
-    let mut verdict = Verdict::new(
-        RECOVERY.name,
-        format!("a write was acknowledged {time} after all faults were healed"),
-        Vec::new(),
-    );
-    verdict.measurements.push(figure("recovery", time.as_secs_f64(), "s"));
-    verdict
+    let why = "no write was acknowledged after all faults were healed: a slow system needs the option recovery";
+    Ok(first.or(probes.min()).ok_or(why)? - began.time)
 }
 
 fn judge_recovery(state: &State) -> Verdict {
-    let mut verdict = recovery(state);
+    let time = recovery_time(state);
+    let summary = |time| format!("a write was acknowledged {time} after all faults were healed");
+    let mut verdict = recovery::verdict(&[Sign::Clients], time.clone().map(summary), state);
+    for found in &mut verdict.anomalies {
+        found.explanation.push(describe_errors(found.from, found.to, state));
+    }
+    verdict
+        .measurements
+        .extend(time.map(|time| figure("recovery", time.as_secs_f64(), "s")));
     if state.clients.equal_members().is_empty() {
-        verdict.measurements.extend(crate::recovery::availability(state));
+        verdict.measurements.extend(recovery::availability(state));
     }
     verdict
 }

@@ -7,7 +7,7 @@ use super::*;
 use splitbrain_core::Header;
 
 /// Returns whether the phase extender prolongs the phase at the time `now`, after the events of `text` up to then.
-fn prolongs(header: &Header, text: &str, now: u64) -> bool {
+pub(super) fn prolongs(header: &Header, text: &str, now: u64) -> bool {
     let mut phase_extender = crate::phase_extender(header).unwrap();
     let now = Nanos::millis(now);
     let events = history(text).into_iter();
@@ -175,32 +175,6 @@ fn a_lock_that_stays_idle_is_a_hazard_and_one_that_is_passed_on_is_not() {
 }
 
 #[test]
-fn steady_work_must_resume_under_a_leader() {
-    let text = |work: String| {
-        let faults = "2001..2010 fault 1 partition n2; 3000..3010 heal 1";
-        run(
-            &format!("50 n1 elected 0/1; {faults}; {work} {}", answers(&["n1"], 0, 5300)),
-            5100,
-        )
-    };
-    let lines = |from, to| {
-        (from..to)
-            .step_by(100)
-            .map(|at: u64| format!("{at} n1 works;"))
-            .collect::<String>()
-    };
-    let recovery = |work, validity, words| check(&unkeyed(""), "recovery", &text(work), validity, words);
-    recovery(
-        lines(100, 2100),
-        Validity::ValidWithHazards,
-        "no replica worked from 2.000s until the end",
-    );
-    recovery(lines(100, 2100) + &lines(4500, 5000), Validity::Valid, "");
-    // The program works only for a moment after an event.
-    recovery(lines(100, 900) + &lines(2100, 2500), Validity::Valid, "");
-}
-
-#[test]
 fn a_failover_is_bounded_by_the_lease_unless_a_server_has_restarted() {
     let mut header = with_bound(
         unkeyed(r#""failure-timeout":"2s","servers":"redis-sentinel","#),
@@ -228,7 +202,7 @@ fn a_failover_is_bounded_by_the_lease_unless_a_server_has_restarted() {
 }
 
 #[test]
-fn a_leader_that_hangs_beside_a_healthy_majority_is_a_hazard() {
+fn a_leader_that_hangs_beside_a_healthy_majority_breaks_progress() {
     let header = with_bound(unkeyed(""), Guarantee::Progress, 2);
     let lines = |from, to| {
         (from..to)
@@ -244,7 +218,7 @@ fn a_leader_that_hangs_beside_a_healthy_majority_is_a_hazard() {
     let hung = lines(100, 1100) + &lines(4600, 5000);
     progress(
         hung.clone(),
-        Validity::ValidWithHazards,
+        Validity::Invalid,
         "n1 led, but no replica worked for 3.6s",
     );
     progress(lines(100, 1100) + &lines(2900, 5000), Validity::Valid, "");

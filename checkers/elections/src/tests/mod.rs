@@ -32,6 +32,7 @@ mod elections;
 mod estimates;
 mod excuses;
 mod failovers;
+mod gaps;
 mod jobs;
 mod keys;
 mod lasting;

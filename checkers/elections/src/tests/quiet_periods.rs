@@ -16,7 +16,7 @@ fn a_leader_must_emerge_in_every_quiet_period() {
         anomaly.title,
         "no leader was elected within 1s, although no fault was active"
     );
-    assert_eq!((anomaly.from, anomaly.to), (Nanos::millis(100), Nanos::millis(1501)));
+    assert_eq!((anomaly.from, anomaly.to), (Nanos::millis(100), Nanos::millis(2001)));
     // A leader that outlasts the fault does not excuse the time after its step-down.
     let later = STUCK.replace("30 n1 deposed", "400 n1 deposed");
     assert_eq!(verdict(&header(), "recovery", &later).validity, Validity::Invalid);

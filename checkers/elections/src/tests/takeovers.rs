@@ -27,11 +27,33 @@ fn removed(fault: &str, events: &str) -> String {
     )
 }
 
-fn is_missed(header: &Header, text: &str) -> bool {
+fn severity(header: &Header, text: &str) -> Option<Severity> {
     let found = verdict(header, "recovery", text).anomalies;
-    found
+    let missed = found
         .iter()
-        .any(|anomaly| anomaly.title.starts_with("nobody took over from n1") && anomaly.severity == Severity::Hazard)
+        .find(|anomaly| anomaly.title.starts_with("nobody took over from n1"));
+    missed.map(|anomaly| anomaly.severity)
+}
+
+fn is_missed(header: &Header, text: &str) -> bool {
+    severity(header, text).is_some()
+}
+
+#[test]
+fn only_a_leader_that_cannot_hold_a_lock_must_be_replaced() {
+    let mut members = unkeyed("");
+    members.promises.push(promise(Guarantee::Convergence));
+    let mut pair = members.clone();
+    pair.hosts.pop();
+    for (header, fault, expected) in [
+        (unkeyed(""), "kill n1", Severity::Violation),
+        (unkeyed(""), "pause n1", Severity::Hazard),
+        (members, "pause n1", Severity::Violation),
+        (pair, "kill n1", Severity::Hazard),
+    ] {
+        let text = removed(fault, "50 n1 elected 0/1");
+        assert_eq!(severity(&awaiting(header), &text), Some(expected), "{fault}");
+    }
 }
 
 fn is_held(header: &Header, text: &str, now: u64) -> bool {

@@ -2,6 +2,7 @@
 use super::deployment::Deployment;
 use crate::definitions::observer::{ObserverSettings, WitnessSettings, named_lock_server};
 use crate::{mongodb, server_groups};
+use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::witness::LockServer;
 use splitbrain_core::{FaultKind, Name, Plan};
 use splitbrain_drivers::take_password;
@@ -95,7 +96,7 @@ impl Deployment<'_> {
             holders,
             first_addresses: self.first_addresses(observer),
             heartbeat: self.plan.witness_heartbeat(),
-            reports_demands: revokes(&self.plan),
+            reports_demands: revokes(&self.plan) || Sources::of(&self.plan).cadence == Cadence::Steady,
         })
     }
 }
