@@ -208,6 +208,8 @@ pub(super) enum Sign {
     // About its requests.
     /// It sent one in the last lease before the fault.
     Asked,
+    /// It stepped down with the answer to its last one, for which it had waited for more than a lease.
+    Waited,
     /// It sent one after the fault.
     AskedAgain,
     /// The servers have accepted none since the start of the fault.

@@ -138,6 +138,7 @@ fn overstay<'a>(course: &Course<'a>, old: &Reign, new: &Reign) -> Vec<Clue<'a>> 
         .note(Sign::DoubtfulStart, has_doubtful_start(course, old))
         .note(Sign::WorkStopped, has_stopped_work)
         .note(Sign::StandbyStopped, has_stopped_standby)
+        .note(Sign::Waited, requests::has_waited(course, old.host, old.ended()))
         .note(Sign::FollowedClock, has_followed_clock(course, old))
         .note(Sign::Exception, is_exception)
         .note(Sign::Raced, has_raced);

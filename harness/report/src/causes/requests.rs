@@ -80,6 +80,16 @@ pub(super) fn observe<'a>(course: &Course, clues: Incident<'a>, time: Nanos) -> 
     clues.into_iter().map(complete).collect()
 }
 
+/// Returns `true` if the last request of `host` before `time` was answered just then, after more than a lease.
+pub(super) fn has_waited(course: &Course, host: Name, time: Nanos) -> bool {
+    let mut own = course.steps_of(host).iter();
+    own.rfind(|step| !step.is_work && step.sent + SLACK < time)
+        .is_some_and(|step| {
+            let is_just_then = (time - SLACK..time + SLACK).contains(&step.ended);
+            step.outcome != WriteOutcome::Info && is_just_then && step.ended - step.sent > course.lease
+        })
+}
+
 /// Returns the clues of the disturbed requests that `anomaly` has followed.
 pub(super) fn of_trials<'a>(course: &Course, anomaly: &Anomaly) -> Incident<'a> {
     let catches = course.caught_steps.0.values();

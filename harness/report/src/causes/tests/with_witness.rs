@@ -199,6 +199,18 @@ fn an_outage_has_ended_a_campaign_only_if_the_standby_had_asked_until_then() {
 }
 
 #[test]
+fn a_step_down_with_the_answer_to_an_old_request_shows_a_missing_timeout() {
+    let answered = |sent| {
+        let mut step = json!({"step": "SET leader", "protocol": "redis", "outcome": "fail"});
+        step["sent"] = json!(at(sent));
+        step["ended"] = json!(at(13.7));
+        let story = story().fault(cut("c1"), 5.0, 13.0).handover(13.8);
+        named([story.says(13.7, "c1", "step", step)])
+    };
+    assert_eq!([5.5, 13.1].map(answered), ["no-timeout", "no-deadline"]);
+}
+
+#[test]
 fn a_deployment_costs_a_lease_only_if_the_lock_has_expired() {
     let deployment = |end| {
         let story = story()
