@@ -50,7 +50,7 @@ fn work_and_jobs_that_stop_get_the_same_verdict() {
             &[(100, 900)],
             FAULT,
             Validity::Unknown,
-            "stopped at 0.800s without a fault",
+            "stopped at 800.000ms without a fault",
         );
         recovery(
             &[(100, 2100)],
@@ -101,7 +101,7 @@ fn a_majority_that_never_replaces_its_leader_breaks_recovery_although_the_bound_
     members.promises.push(promise(Guarantee::Convergence));
     let text = |fault: &str, successor: u64| {
         let vacancy = answers(&[], 200, successor - 100).replace("n1 follows", "n1 silent");
-        let fault = format!("50 n1 elected 0/1; 101..102 fault 1 {fault} n1; 3000..3001 heal 1 resume n1");
+        let fault = format!("50 n1 elected 0/1; 101..102 fault 1 {fault} n1; 3000..3001 heal 1; 3002 n1 started 2");
         let later = answers(&["n2"], successor, 5200).replace("n1 follows", "n1 silent");
         run(&format!("{fault}; {vacancy} {successor} n2 elected 0/1; {later}"), 5100)
     };
