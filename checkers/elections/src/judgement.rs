@@ -69,14 +69,12 @@ fn have_run_early(end: Nanos, state: &State) -> bool {
     state.fault_log.faults().iter().any(|fault| {
         let is_ahead = matches!(&fault.action, Action::Clock { skew, .. } if skew.offset.0 > 0);
         let (before, since) = starts.split_at(starts.partition_point(|start| start.time < fault.from));
-        before
-            .first()
-            .filter(|_| is_ahead && fault.from < end)
-            .is_some_and(|first| {
-                let known = (fault.from - first.time).max(state.header.failure_timeout());
-                let due = before.len() as f64 * (end - fault.from).as_secs_f64() / known.as_secs_f64();
-                since.len() as f64 > due
-            })
+        // A clock lets no job run that is due later than any time that it has shown.
+        let reaches_end = is_ahead && fault.from < end && end <= fault.acts_until();
+        let Some(first) = before.first() else { return false };
+        let known = (fault.from - first.time).max(state.header.failure_timeout());
+        let due = before.len() as f64 * (end - fault.from).as_secs_f64() / known.as_secs_f64();
+        reaches_end && since.len() as f64 > due
     })
 }
 
