@@ -39,17 +39,11 @@ const RARITY: usize = 200;
 /// is the start of the subject.
 const KNOWN_FAULTS: &[(Property, &str)] = &[
     (Property::LastingHarmIsNotGreen, "SilentGrant"),
-    (Property::Law(Law::FewerSourcesAreNeverGraver), "only w"),
-    (Property::Law(Law::FewerSourcesAreNeverGraver), "without"),
-    (Property::Law(Law::OtherSourcesAgree), ""),
+    // Only a witness tells the time between two runs of a task from a missing leader.
     (
-        Property::Law(Law::HarmlessFaultChangesNothing),
-        "a clock error of 20 ms",
+        Property::Law(Law::FewerSourcesAreNeverGraver),
+        "without the witness: None becomes a Hazard of progress",
     ),
-    (Property::Law(Law::HarmlessFaultChangesNothing), "a cut"),
-    (Property::Law(Law::HarmlessFaultChangesNothing), "a delay"),
-    (Property::Law(Law::TimesAndNamesChangeNothing), "half the speed"),
-    (Property::Law(Law::EachOccasionAgrees), "in a scorecard"),
 ];
 /// A long series may have any other breach but a false violation once in this many runs. The usual one is shorter.
 const LONG_RARITY: usize = 3000;

@@ -40,7 +40,14 @@ pub fn check(original: &Judged, tally: &mut Tally) {
     };
     let replicas = edit::replicas(header);
     let harm = original.gravest();
-    let begin = harm.map_or(end, |harm| harm.from);
+    // A real run would wait again after a fault that follows the last one, unless it has its finding.
+    let healed = edit::faults(history)
+        .iter()
+        .map(|fault| fault.to)
+        .max()
+        .unwrap_or(end)
+        .min(end);
+    let begin = harm.map_or(healed, |harm| harm.from);
     let involved: Vec<_> = original
         .findings()
         .flat_map(|anomaly| anomaly.hosts.iter().copied())
@@ -82,7 +89,7 @@ pub fn check(original: &Judged, tally: &mut Tally) {
         add("a delay of 2 ms", delay(delayed, history), begin + LASTING);
     }
 
-    let first = original.findings().map(|anomaly| anomaly.from).min().unwrap_or(end);
+    let first = original.findings().map(|anomaly| anomaly.from).min().unwrap_or(healed);
     let long_before = first - (header.failure_timeout() + REACTION) * 3;
     add(
         "a clock error of 1 s long before",
