@@ -122,7 +122,7 @@ pub(super) enum Sign {
     Disturbed,
     /// Neither it nor its rival has had one whose aftermath can still last.
     Calm,
-    /// The first run of the job began during one.
+    /// The harm, or the first run of the job, began during the fault.
     BeganInFault,
     /// There is more than one.
     SeveralFaults,

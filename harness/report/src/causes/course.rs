@@ -347,7 +347,12 @@ impl<'a> Course<'a> {
 
     /// Adds one fault to `clue`.
     pub fn with_fault(&self, mut clue: Clue<'a>, hit: Hit<'a>, moment: Nanos) -> Clue<'a> {
-        if moment < hit.to && !matches!(hit.fault.effect(), Effect::Revocation | Effect::Clock) {
+        // The end of a revocation or of a step of a clock does not end its effect.
+        let period = match hit.fault.effect() {
+            Effect::Revocation | Effect::Clock => Nanos::ZERO..Nanos::ZERO,
+            _ => hit.from..hit.to,
+        };
+        if moment < period.end {
             clue.timing = Some(Timing::InFault);
         }
         clue.hit = Some(hit);
@@ -361,6 +366,7 @@ impl<'a> Course<'a> {
         clue.measure(Figure::Outage, hit.duration())
             .measure(Figure::Delay, from - hit.from)
             .measure(Figure::Stay, to - hit.from)
+            .note(Sign::BeganInFault, period.contains(&from))
             .note(Sign::SpareServer, self.is_spare(&hit))
             .note(Sign::Apart, is_apart)
             .note(Sign::InMinority, self.lacks_majority(&hit, host))

@@ -76,7 +76,6 @@ fn repetition<'a>(course: &Course<'a>, key: &str, runs: &[JobRun]) -> Incident<'
         .note(Sign::BrokenOff, course.sources.has_job_ends && finished.is_none())
         .note(Sign::Complete, was_complete)
         .note(Sign::Restarted, course.start_of(first.host, to + course.lease) > from)
-        .note(Sign::BeganInFault, first_fault.is_some_and(|fault| fault < from))
         .note(Sign::Calm, is_calm)
         .note(Sign::PassedOn, lock.is_some())
         .note(Sign::CameLate, has_come_late(course, first, second))
