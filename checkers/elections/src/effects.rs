@@ -295,7 +295,7 @@ impl Checker for Effects {
             .conflicts
             .into_iter()
             .partition(Conflict::is_fall);
-        let mut disorders = Vec::from_iter(wrong_tokens(&falls).into_iter().chain(wrong_tokens(&shared)));
+        let mut disorders: Vec<_> = wrong_tokens(&falls).into_iter().chain(wrong_tokens(&shared)).collect();
         let mut found = Vec::new();
         let (turns, mut doubt) = match self.turns(state) {
             Ok(turns) => (turns, None),

@@ -32,7 +32,7 @@ impl Sentence {
 
 /// States a fact that `sentences` explain, in the order of their events.
 pub(crate) fn tell(guarantee: Guarantee, title: String, sentences: impl IntoIterator<Item = Sentence>) -> Fact {
-    let mut sentences = Vec::from_iter(sentences);
+    let mut sentences: Vec<_> = sentences.into_iter().collect();
     sentences.sort_by_key(|sentence| sentence.at);
     let mut story = Vec::new();
     let mut evidence = Vec::new();

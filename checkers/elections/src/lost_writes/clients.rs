@@ -149,7 +149,8 @@ pub(super) fn evidence(state: &State) -> Result<Evidence, String> {
         ..of_set(log, loss)
     });
     let writable = log.contents().filter(|read| read.is_writable);
-    let holders = Vec::from_iter(writable.map(|read| read.name()).collect::<BTreeSet<_>>());
+    let holders: BTreeSet<_> = writable.map(|read| read.name()).collect();
+    let holders: Vec<_> = holders.into_iter().collect();
     Ok(Evidence {
         acknowledged: writes(log, log.successes(Add)),
         losses: losses.collect(),

@@ -60,7 +60,7 @@ impl Checker for DurableWrites {
         let lost = evidence.losses.iter().flat_map(|loss| &loss.writes);
         self.lost
             .extend(lost.clone().filter_map(|write| Some((write.server?, write.time))));
-        let lost = BTreeSet::from_iter(lost.map(|write| write.value)).len() as u64;
+        let lost = lost.map(|write| write.value).collect::<BTreeSet<_>>().len() as u64;
         let all = evidence.acknowledged.len() as u64;
         let writes = count(all, "acknowledged write", "acknowledged writes");
         let anomalies = evidence.losses.iter().map(|loss| judge(loss, state)).collect();

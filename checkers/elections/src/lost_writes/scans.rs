@@ -123,7 +123,7 @@ impl Scans {
         let diverged = lost.filter(|value| self.completed.values().any(|scan| scan.values.contains(value)));
         figures.splice(
             ..0,
-            counts(&[("diverged rows", BTreeSet::from_iter(diverged).len() as u64)]),
+            counts(&[("diverged rows", diverged.collect::<BTreeSet<_>>().len() as u64)]),
         );
         let last_scan = leaders
             .iter()

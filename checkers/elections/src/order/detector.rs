@@ -141,9 +141,17 @@ struct Memory {
 }
 
 impl Memory {
-    fn highest_before(&self, act: &Act) -> Option<&Act> {
+    /// Returns the highest act that precedes `act`, if `act` had to exceed it and does not.
+    fn obstacle(&self, act: &Act, rule: Rule) -> Option<Act> {
         let begin = act.begin?;
-        self.peaks[..self.peaks.partition_point(|peak| peak.end < begin)].last()
+        let highest = self.peaks.last()?.number;
+        // Most acts need no search.
+        if act.number > highest || (act.number == highest && rule == Rule::NeverFalls) {
+            return None;
+        }
+        let peak = self.peaks[..self.peaks.partition_point(|peak| peak.end < begin)].last()?;
+        let is_shared = act.number == peak.number && rule != Rule::NeverFalls && peak.is_rival(act);
+        (act.number < peak.number || is_shared).then_some(*peak)
     }
 
     /// Gives the number to `act`, unless a rival has it. Returns this rival.
@@ -162,17 +170,17 @@ impl Memory {
         None
     }
 
-    fn raise(&mut self, act: Act, rule: Rule) {
+    fn raise(&mut self, act: &Act, rule: Rule) {
         match self.peaks.last() {
             Some(peak) if act.number < peak.number => {}
-            _ if rule == Rule::Fence => self.peaks.push(act),
+            _ if rule == Rule::Fence => self.peaks.push(*act),
             // Acts without a duration do not overlap, so only the last peak matters.
             _ if act.begin == Some(act.end) => {
                 self.peaks.clear();
-                self.peaks.push(act);
+                self.peaks.push(*act);
             }
             Some(peak) if act.number == peak.number => {}
-            _ => self.peaks.push(act),
+            _ => self.peaks.push(*act),
         }
     }
 }
@@ -214,40 +222,39 @@ impl Order {
         self.memories.remove(&Some(host));
     }
 
-    fn memory(&mut self, host: Name) -> &mut Memory {
-        self.memories.or_default(self.is_per_host.then_some(host))
-    }
-
     /// Adds the next act. Returns its conflict, unless an earlier conflict had the same hosts and numbers.
     #[inline]
     pub fn add(&mut self, act: Act) -> Option<Conflict> {
-        let conflict = self.compare(act);
-        let rule = self.rule;
-        if rule != Rule::Unique {
-            self.memory(act.host).raise(act, rule);
-        }
-        conflict
+        self.check(&act, self.rule != Rule::Unique)
     }
 
     /// As [`Order::add`], but later numbers may be lower than that of `act`.
     #[inline]
     pub fn compare(&mut self, act: Act) -> Option<Conflict> {
+        self.check(&act, false)
+    }
+
+    #[inline]
+    fn check(&mut self, act: &Act, is_peak: bool) -> Option<Conflict> {
         let rule = self.rule;
         self.compared += u64::from(rule == Rule::Unique || act.begin.is_some());
-        let memory = self.memory(act.host);
-        let is_in_the_way = |peak: &&Act| {
-            act.number < peak.number || (act.number == peak.number && rule != Rule::NeverFalls && peak.is_rival(&act))
-        };
-        if let Some(&peak) = memory.highest_before(&act).filter(is_in_the_way) {
-            if rule != Rule::Rises {
-                memory.peaks.clear();
-            }
-            return self.record(peak, act, true);
+        let memory = self
+            .memories
+            .or_default(if self.is_per_host { Some(act.host) } else { None });
+        let obstacle = memory.obstacle(act, rule);
+        if obstacle.is_some() && rule != Rule::Rises {
+            memory.peaks.clear();
+        }
+        if is_peak {
+            memory.raise(act, rule);
+        }
+        if let Some(peak) = obstacle {
+            return self.record(peak, *act, true);
         }
         match rule {
             Rule::Unique | Rule::Fence => {
-                let owner = memory.claim(&act)?;
-                self.record(owner, act, false)
+                let owner = memory.claim(act)?;
+                self.record(owner, *act, false)
             }
             Rule::NeverFalls | Rule::Rises => None,
         }
