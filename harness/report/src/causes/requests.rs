@@ -80,14 +80,18 @@ pub(super) fn observe<'a>(course: &Course, clues: Incident<'a>, time: Nanos) -> 
     clues.into_iter().map(complete).collect()
 }
 
-/// Returns `true` if the last request of `host` before `time` was answered just then, after more than a lease.
+/// Returns `true` if the last request of `host` before `time` was answered just then, after more than a lease. A
+/// request that the client has given up is answered too, but a later one has then overtaken it.
 pub(super) fn has_waited(course: &Course, host: Name, time: Nanos) -> bool {
-    let mut own = course.steps_of(host).iter();
-    own.rfind(|step| !step.is_work && step.sent + SLACK < time)
-        .is_some_and(|step| {
-            let is_just_then = (time - SLACK..time + SLACK).contains(&step.ended);
-            step.outcome != WriteOutcome::Info && is_just_then && step.ended - step.sent > course.lease
-        })
+    let own = course.steps_of(host).iter().filter(|step| !step.is_work);
+    let Some(step) = own.clone().rfind(|step| step.sent + SLACK < time) else {
+        return false;
+    };
+    let is_just_then = (time - SLACK..time + SLACK).contains(&step.ended);
+    let is_overtaken = own
+        .clone()
+        .any(|other| step.sent < other.sent && other.ended < step.ended);
+    step.outcome != WriteOutcome::Info && is_just_then && !is_overtaken && step.ended - step.sent > course.lease
 }
 
 /// Returns the clues of the disturbed requests that `anomaly` has followed.
