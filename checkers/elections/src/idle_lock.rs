@@ -47,7 +47,7 @@ fn idle_time(gap: &Gap, state: &State) -> Option<[Act; 2]> {
 }
 
 /// Returns `true` if the lock is taken for each run of a task, and no run is missing around `time`. The period is the
-/// time between two elections without a fault, of which the first leader has given the lock back.
+/// time between two elections, of which the first leader has given the lock back, less what faults can have added.
 pub(crate) fn is_between_runs(state: &State, time: Nanos) -> bool {
     let reigns = state.beliefs.reigns();
     let has_given_back = |reign: &ReignInterval| {
@@ -62,9 +62,10 @@ pub(crate) fn is_between_runs(state: &State, time: Nanos) -> bool {
     };
     let periods = reigns.windows(2).filter_map(|pair| {
         let [from, to] = [0, 1].map(|n| pair[n].first_evidence.time);
-        let mut faults = state.fault_log.faults().iter();
-        let is_fault_free = !faults.any(|fault| fault.is_active_in(from - notice_time(state), to));
-        (is_fault_free && has_given_back(&pair[0])).then(|| to - from)
+        let faults = state.fault_log.faults().iter();
+        let near = faults.filter(|fault| fault.is_active_in(from - notice_time(state), to));
+        let delay = near.fold(Nanos::ZERO, |sum, fault| sum + fault.size());
+        (delay < to - from && has_given_back(&pair[0])).then(|| to - from - delay)
     });
     let (earlier, later) = reigns.split_at(reigns.partition_point(|reign| reign.first_evidence.time <= time));
     let next = later.first().map(|reign| reign.first_evidence).or(state.last_position);
