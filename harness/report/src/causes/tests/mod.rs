@@ -495,7 +495,11 @@ fn the_end_of_the_first_run_tells_why_a_job_ran_again() {
     let later = run(twice(cut("c1"), Some(9.5), 6.3), "c1", "8", 12.0, None).job("c2", 12.5, "8");
     let mut later = later.shows(Guarantee::ExactlyOnce, &["c1", "c2"], 12.0, 12.5);
     later.anomalies[1].evidence.reverse();
-    assert_eq!(by_row([later]), "a: job-outlives-lock");
+    assert_eq!(
+        by_row([later]),
+        "",
+        "the limit does not explain the job 8, which no fault has held up"
+    );
 }
 
 #[test]
