@@ -191,8 +191,8 @@ pub struct Deploy {
     /// hosts.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: Tls,
-    /// For [members that elect among themselves](shapes.md#members): whether a leader needs a majority. Default: it
-    /// [depends on the plan](shapes.md#members).
+    /// For [members that elect among themselves](shapes.md#members): whether a leader needs a majority. Default: one
+    /// leader, with or without a majority.
     #[serde(skip_serializing_if = "is_default")]
     pub quorum: Option<bool>,
 }
