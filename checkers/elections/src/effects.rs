@@ -205,22 +205,6 @@ fn wrong_tokens(conflicts: &[Conflict]) -> Option<Disorder> {
     Some((found.of_kind(table::Kind::Disorder), conflicts.len() as u64))
 }
 
-/// Removes the first late write of each pair of hosts, and joins the turns around it.
-fn without_late_writes(turns: &[Turn]) -> Vec<Turn> {
-    let mut writers = BTreeSet::new();
-    let mut pairs = BTreeSet::new();
-    let mut kept: Vec<Turn> = Vec::new();
-    for (n, turn) in turns.iter().enumerate() {
-        let successor = kept.last().map(|before| before.host);
-        let is_enclosed = turn.rows == 1 && turns.get(n + 1).map(|after| after.host) == successor;
-        let is_late = !writers.insert(turn.host) && is_enclosed && pairs.insert((turn.host, successor));
-        if !is_late && successor != Some(turn.host) {
-            kept.push(*turn);
-        }
-    }
-    kept
-}
-
 fn replica(writer: &str, state: &State) -> Option<Name> {
     let mut hosts = state.header.hosts.iter().filter(|host| host.accepts_operations);
     hosts.find(|host| host.name.as_str() == writer).map(|host| host.name)
@@ -303,9 +287,6 @@ impl Checker for Effects {
         };
         match (self.interleaving(&turns, listed, state), uncountable_reigns(state)) {
             (Some(_), Some(why)) => doubt = Some(format!("the writers alternate, but {why}")),
-            (Some((late, _)), None) if self.interleaving(&without_late_writes(&turns), listed, state).is_none() => {
-                found.push(late.of_kind(table::Kind::LateWrite).judge(state));
-            }
             (Some((fact, rows)), None) => {
                 // One wrong turn does not show that a host still acted as the leader.
                 if rows > 1 {

@@ -293,7 +293,7 @@ fn the_effects_of_each_key_have_their_own_order() {
     check(
         &header,
         "ordered-effects",
-        &listed("n2 n3 n2 n2 n3"),
+        &listed("n2 n3 n2 n3"),
         Validity::Invalid,
         "key b: the writes",
     );

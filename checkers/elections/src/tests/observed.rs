@@ -124,9 +124,9 @@ fn more_turns_than_reigns_are_a_violation() {
     );
     check(
         EFFECTS,
-        &listed(handover, "n1 n2 n1 n1 n2"),
+        &listed(handover, "n1 n2 n1 n2"),
         Validity::Invalid,
-        "rows 3 to 4 by n1",
+        "row 3 by n1",
     );
     check(
         EFFECTS,

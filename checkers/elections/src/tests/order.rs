@@ -91,15 +91,9 @@ fn a_lower_token_has_one_severity() {
 }
 
 #[test]
-fn one_late_write_without_a_token_is_a_hazard() {
-    for has_pause in [false, true] {
-        let events = takeover(has_pause, 4060);
-        let found = [of_tap(&events, &[4050], false), of_rows(&events, &[4050], false)];
-        assert_eq!(found, [ValidWithHazards; 2], "pause: {has_pause}");
-    }
-    for stale in [[4040, 4050], [4050, 4150]] {
-        assert_eq!(of_rows(&takeover(false, 4160), &stale, false), Invalid, "{stale:?}");
-    }
+fn one_late_row_without_a_token_is_a_violation_unless_a_pause_explains_it() {
+    let judged = |has_pause| of_rows(&takeover(has_pause, 4060), &[4050], false);
+    assert_eq!([false, true].map(judged), [Invalid, ValidWithHazards]);
 }
 
 #[test]
