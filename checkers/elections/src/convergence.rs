@@ -99,7 +99,8 @@ fn may_have_ended(span: &Stint, state: &State) -> bool {
 /// States that the members of `crowd` were rivals for too long, if they were.
 fn rivalry(crowd: &Crowd<[Position; 2]>, state: &State) -> Option<Fact> {
     let [first, second] = crowd.spans.first_chunk()?;
-    let [began, ended] = [crowd.from, crowd.to];
+    let began = crowd.from;
+    let ended = crowd.to;
     let (from, to) = longest_calm(state, began, ended);
     if to - from <= bound(state) || may_have_ended(first, state) || may_have_ended(second, state) {
         return None;

@@ -45,7 +45,8 @@ impl Line {
 /// Describes the lines of one signature.
 fn describe(lines: &[&Line], state: &State) -> Anomaly {
     let Line { at, host, text } = lines[0];
-    let hosts = Vec::from_iter(BTreeSet::from_iter(lines.iter().map(|line| line.host)));
+    let hosts: BTreeSet<_> = lines.iter().map(|line| line.host).collect();
+    let hosts: Vec<_> = hosts.into_iter().collect();
     let mut story = vec![format!("{host} logged (#{}): {text}", at.index)];
     if lines.len() > 1 {
         let hosts = count(hosts.len() as u64, "host", "hosts");

@@ -1,7 +1,7 @@
 //! The detector *gap*: nobody acted for longer than a bound, although the system had a chance.
 //!
-//! Each [`Sign`] gives the times at which some host acted, and the timeline gives the chances. A checker is a [`GapRow`]
-//! that selects both, and a bound. The time counts from the last act, the start of the chance, or the end of a restart,
+//! Each [`Sign`] gives the times at which some host acted, and the timeline gives the chances. A [`GapRow`] selects
+//! both, and a bound. The time counts from the last act, the start of the chance, or the end of a restart,
 //! whichever is last. As proof, each host that could act must answer a request that was sent after the deadline.
 //!
 //! Work can also run out. Work that stops before the first fault is therefore only a doubt. A scorecard charges no gap
@@ -346,7 +346,8 @@ impl Found {
                 return;
             }
         };
-        let (from, to) = (gap.from().time, gap.to());
+        let from = gap.from().time;
+        let to = gap.to();
         let mut known = self.anomalies.iter_mut();
         match known.rfind(|(silence, _)| silence.start < to && from < silence.end) {
             Some((_, old)) if old.severity == Severity::Hazard && new.severity == Severity::Violation => *old = new,

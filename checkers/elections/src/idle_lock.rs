@@ -38,7 +38,8 @@ fn applies(state: &State) -> bool {
 
 /// Returns the reigns around a gap that is long, and that no fault can have caused.
 fn idle_time(gap: &Gap, state: &State) -> Option<[Act; 2]> {
-    let (last, next) = (gap.last?, gap.next?);
+    let last = gap.last?;
+    let next = gap.next?;
     let from = last.to.time;
     let shortest = MIN_GAP.max(Nanos(state.header.failure_timeout().0 / 2));
     let is_idle = gap.from() == last.to && !gap.outlasts_chance() && gap.to() - from >= shortest;

@@ -91,8 +91,10 @@ fn starved(
     state: &State,
 ) -> Result<Fact, String> {
     let holder = grant.holder.expect("the holder goes on");
-    let (key, unit) = (grant.key(), state.sources.unit());
-    let (from, to) = (gap.from(), *proof.iter().max().expect("a proof has an event"));
+    let key = grant.key();
+    let unit = state.sources.unit();
+    let from = gap.from();
+    let to = *proof.iter().max().expect("a proof has an event");
     let names = name::format_list(others.iter().copied());
     let title = format!(
         "{holder} kept the lock '{key}' between its {unit}s, and {names} got no {unit} for {}",

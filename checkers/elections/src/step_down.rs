@@ -90,7 +90,8 @@ fn duty_in(crowd: &Crowd<usize>, state: &State) -> Option<Duty> {
     let mut to = led_until.min()?;
     let mut blame = None;
     if let [a, b] = rivals[..] {
-        let [a, b] = [&reigns[a], &reigns[b]];
+        let a = &reigns[a];
+        let b = &reigns[b];
         blame = blame::old_leader(state, a, b);
         match a.claim.epoch.to_option().zip(b.claim.epoch.to_option()) {
             Some((a, b)) if a == b => return None,
@@ -262,7 +263,8 @@ impl StepDown {
             .filter(|fault| duty.is_disturbed_by(fault, host, state))
             .collect();
         let is_undisturbed = |a: &Answer, b: &Answer| {
-            let [from, to] = [a.at.time, b.at.time];
+            let from = a.at.time;
+            let to = b.at.time;
             let disturbs =
                 |fault: &&LoggedFault| fault.is_active_in(from, to) && fault.to.min(to) - fault.from > TOLERANCE;
             !faults.iter().any(disturbs) && !self.stalls.iter().any(|stall| (from..=to).contains(stall))
@@ -270,7 +272,8 @@ impl StepDown {
         let plan = &state.header.plan;
         let usual_gap = TOLERANCE + plan.longest_gap() + state.sources.interval;
         let stretch = |answers: &[Answer]| {
-            let [first, last] = [answers[0], answers[answers.len() - 1]];
+            let first = answers[0];
+            let last = answers[answers.len() - 1];
             let duration = last.invoked.min(duty.to) - first.at.time;
             let slow = answers
                 .windows(2)

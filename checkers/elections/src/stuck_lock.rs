@@ -46,7 +46,8 @@ pub(crate) fn earlier<'a>(grant: &'a Grant, state: &'a State) -> impl Iterator<I
 pub(crate) fn explain(found: &mut Fact, state: &State) {
     if let Some(grant) = find(state.jobs(), state) {
         let Position { index, time } = grant.from();
-        let (server, key) = (grant.server, grant.key());
+        let server = grant.server;
+        let key = grant.key();
         found.explanation.push(format!(
             "{server} showed the lock '{key}' without an expiry from {time:#} (#{index}) until the end."
         ));

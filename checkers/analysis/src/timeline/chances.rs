@@ -127,7 +127,8 @@ impl Answers {
     /// Notes a report of a role.
     #[inline]
     pub fn add(&mut self, belief: &Belief) {
-        let (host, at) = (belief.host, belief.recorded_at);
+        let host = belief.host;
+        let at = belief.recorded_at;
         if self.starting.remove(&host) {
             self.startups.push((at, host));
         }

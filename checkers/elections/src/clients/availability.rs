@@ -62,7 +62,8 @@ fn judge_outage(state: &State) -> Verdict {
                 "no write was acknowledged for {} ({}), and max-outage is {bound}",
                 gap.duration, fault.description
             );
-            let (from, to) = (gap.from, gap.from + gap.duration);
+            let from = gap.from;
+            let to = gap.from + gap.duration;
             let story = vec![describe_errors(from, to, state)];
             let found = fact(
                 Guarantee::Outage,

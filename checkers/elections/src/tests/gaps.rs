@@ -121,7 +121,8 @@ fn a_majority_that_never_replaces_its_leader_breaks_recovery_although_the_bound_
 fn one_goes_on(grants: &str) -> String {
     let header = pool("");
     let turn = |n: u64| {
-        let (at, host) = (100 + n * 100, 1 + n % 3);
+        let at = 100 + n * 100;
+        let host = 1 + n % 3;
         let lock = |offset, change| format!("{} s1 lock {change} n{host};", at + offset);
         format!(
             "{} {} n{host} starts {at}; {}",

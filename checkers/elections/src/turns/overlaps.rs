@@ -130,7 +130,8 @@ fn pairs<'a>(
     let database = |opening: &Opening<'a>| opening.turn.write.as_ref()?.database.as_ref();
     let mut pairs = Vec::new();
     for crowd in crowds(spans.collect(), 1) {
-        let [a, b] = [crowd.spans[0].act, crowd.spans[1].act];
+        let a = crowd.spans[0].act;
+        let b = crowd.spans[1].act;
         let pair = if a.to > b.to { [a, b] } else { [b, a] };
         if is_wanted(&pair) && database(&a).zip(database(&b)).is_none_or(|(a, b)| a == b) {
             pairs.push(pair);

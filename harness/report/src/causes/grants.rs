@@ -55,7 +55,8 @@ pub(super) fn expire(course: &Course) -> bool {
     let grants = course.grants.grants();
     let mut events = grants.iter().flat_map(|grant| &grant.events);
     let has_expired = |pair: &[Reign]| {
-        let (old, new) = (&pair[0], &pair[1]);
+        let old = &pair[0];
+        let new = &pair[1];
         // An expiry that grows is still short after a short reign.
         let bound = |hit: &Hit| old.until().max(hit.from) + (hit.from - old.from()).min(course.share(125)) + SLACK;
         let removes = |hit: &Hit| matches!(hit.effect, Effect::Kill | Effect::Silence | Effect::Pause);
@@ -69,7 +70,8 @@ pub(super) fn expire(course: &Course) -> bool {
 
 /// Returns `true` if the servers showed the election lock as free for the notice time before `time`.
 pub(super) fn was_free(course: &Course, time: Nanos) -> bool {
-    let (from, to) = (time - course.notice, time - SLACK);
+    let from = time - course.notice;
+    let to = time - SLACK;
     let is_outside = |hold: &Hold| hold.grant.until() < from || to < began(hold.grant);
     !course.holds.is_empty() && course.holds.iter().all(is_outside) && was_watched(course, from, to)
 }

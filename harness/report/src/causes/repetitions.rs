@@ -49,7 +49,8 @@ fn repetition<'a>(course: &Course<'a>, key: &str, runs: &[JobRun]) -> Incident<'
     let [earlier @ .., first, second] = runs else {
         return Vec::new();
     };
-    let (from, to) = (start(first), start(second));
+    let from = start(first);
+    let to = start(second);
     let finished = first.finished.map(|moment| moment.at.time);
     let is_running = finished.is_some_and(|end| end > to + SLACK);
     let first_fault = course.hits(first.host, from, to).first().map(|hit| hit.from);

@@ -89,7 +89,8 @@ pub(super) fn of_rows<'a>(course: &Course, anomaly: &Anomaly) -> Vec<Incident<'a
     let overlaps = |pair: &[Reign]| pair[0].until() > pair[1].from() + course.notice;
     let are_apart = course.has_lock() && !course.reigns.windows(2).any(overlaps);
     let of_handover = |pair: &[Reign]| {
-        let (old, new) = (&pair[0], &pair[1]);
+        let old = &pair[0];
+        let new = &pair[1];
         let turns = *surplus.get(&old.host)?;
         let is_in_time = course.step_down(old).is_some() && old.until() <= new.from() + SLACK;
         let clue = about(old.host, new.host).about(turns.to_string());

@@ -236,7 +236,10 @@ fn with_fault(history: &History, addition: Addition, at: Nanos) -> History {
         description: format!("added {} of {host}", entry.fault.name()),
         targets: vec![host],
         action: action.clone(),
-        proofs: Vec::from_iter((kind == Kind::Ok).then(|| Proof::new(host, "done"))),
+        proofs: (kind == Kind::Ok)
+            .then(|| Proof::new(host, "done"))
+            .into_iter()
+            .collect(),
     };
     let mut add = |time, kind, body| events.push(edit::event(time, Process::Nemesis, kind, body));
     add(at, Kind::Invoke, Body::Fault(step(&injection, Kind::Invoke)));
