@@ -137,7 +137,7 @@ fn pairs<'a>(
             pairs.push(pair);
         }
     }
-    pairs.sort_by_key(|[own, other]| (own.to, other.to));
+    pairs.sort_by_key(|[own, other]| (own.to, own.turn.end.at, other.to));
     pairs.dedup_by_key(|[own, _]| own.turn.end.at);
     pairs
 }

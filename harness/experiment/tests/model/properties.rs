@@ -86,6 +86,11 @@ fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
             .any(|span| span.from <= violation.to && violation.from <= span.to + case.lease)
     };
     let is_vacant = |set| longest(oracle.vacancies(set)) >= Nanos::secs(10);
+    // One of several permits can be without a successor too.
+    let has_idle_permit = || {
+        let idle = truth.spans(|state| (state.working[0] & state.running).count_ones() < case.holders());
+        case.holders() > 1 && longest(idle) >= Nanos::secs(10)
+    };
     let has_rivals = || meets(oracle.crowds(|state| state.leading));
     let trespasses = |key: usize| {
         let is_foreign = |holding: u8, working: u8| holding != 0 && working & !holding != 0;
@@ -102,7 +107,9 @@ fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
             }
             Exclusion | StepDown => has_rivals(),
             FinalAgreement => has_rivals() || is_vacant(|state| state.leading),
-            Recovery | Progress => is_vacant(|state| state.leading) || is_vacant(|state| state.working),
+            Recovery | Progress => {
+                is_vacant(|state| state.leading) || is_vacant(|state| state.working) || has_idle_permit()
+            }
             ExactlyOnce => has_repetition,
             OrderedEffects => truth
                 .work
