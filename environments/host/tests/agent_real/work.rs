@@ -140,6 +140,7 @@ fn an_end_is_reported() {
                 process,
                 incarnation: 1,
                 how,
+                is_success: false,
             } if process == "toy" => Some(how.clone()),
             _ => None,
         });
