@@ -108,14 +108,15 @@ fn idleness<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Incident<'a>> 
         let holder = hold.holder?;
         let from = last.max(hold.grant.from().time);
         let renewed = grants::renewals(hold.grant).rfind(|at| *at <= time)?;
-        let has_worked = course
-            .work_of(holder)
-            .iter()
-            .any(|at| (began(hold.grant)..=time).contains(at));
-        let clue = Clue::new(Harm::Idleness, holder, from, renewed).about(hold.grant.key());
+        let worked_since = |since: Nanos| course.work_of(holder).iter().any(|at| (since..=time).contains(at));
+        let clue = Clue::new(Harm::Idleness, holder, from, renewed)
+            .about(hold.grant.key())
+            .note(Sign::Renewed, true)
+            .note(Sign::Worked, worked_since(began(hold.grant)))
+            // A thread of an earlier reign can have died, or the new reign has not started one.
+            .note(Sign::HasLed, worked_since(course.start_of(holder, time)));
         let is_idle = from + course.notice <= renewed && time <= renewed + course.lease;
-        (is_idle && is_ready(course, holder, renewed, renewed))
-            .then(|| clue.note(Sign::Renewed, true).note(Sign::Worked, has_worked))
+        (is_idle && is_ready(course, holder, renewed, renewed)).then_some(clue)
     };
     if let Some(clue) = course.holds.iter().find_map(of_holder) {
         return Some(vec![clue]);
