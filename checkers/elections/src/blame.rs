@@ -10,7 +10,8 @@
 //! - It stepped down without a new fault, and the other host went on.
 //!
 //! A fact that holds for both hosts does not count. If no fact remains, or the facts disagree, no host is blamed.
-use crate::excuses::{Rivals, notice_time};
+use crate::excuses::notice_time;
+use crate::overlap::Rivals;
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::FaultKind;

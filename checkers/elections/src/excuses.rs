@@ -14,6 +14,7 @@
 
 use crate::facts::{Fact, name_of};
 use crate::lock_servers;
+use crate::overlap::{Rivals, crowds};
 use crate::state::State;
 use crate::stuck_lock;
 use crate::table::Reach;
@@ -46,20 +47,6 @@ pub(crate) enum Part<'a> {
     /// A lost write, with the time of its acknowledgement.
     Write(&'a [Name], Nanos),
     Overlap(Rivals, NextProof<'a>),
-}
-
-/// Hosts that led or worked at the same time.
-pub(crate) struct Rivals {
-    /// The hosts of the overlap, and any host that was elected between them.
-    pub hosts: Vec<Name>,
-    /// Those of the hosts that may be the old leader.
-    pub stale: Vec<Name>,
-    /// Start of the overlap.
-    pub began: Nanos,
-    /// Time at which the old leader showed that it knew of its loss, or [`Nanos::MAX`].
-    pub noticed: Nanos,
-    /// Whether the overlap lasted until the end of the run.
-    pub is_endless: bool,
 }
 
 /// The faults that explain a fact, or a part of it.
@@ -209,7 +196,7 @@ impl<'a> Rule<'a> {
         }
         let mut claims = state.claims();
         claims.retain(|claim| fact.hosts.contains(&claim.host));
-        let mut crowds = crate::overlap::crowds(claims, 1).into_iter();
+        let mut crowds = crowds(claims, 1).into_iter();
         let limit = explained.max(self.notice);
         let Some(too_long) = crowds.find(|crowd| state.time_at_once(&crowd.hosts(), crowd.from, crowd.to) > limit)
         else {

@@ -280,7 +280,7 @@ impl Gap<'_> {
         match self.next {
             Some(Act { host, from, .. }) => story.push(format!("The next to act was {host}, at {:#}.", from.time)),
             None if self.sign.rhythm(state).is_some() && !self.sign.is_always_due(state) => {
-                story.push("A program that has run out of work also stops in a run with --faults none.".into());
+                story.push("A program that has run out of work also stops in a run without faults.".into());
             }
             None => {}
         }

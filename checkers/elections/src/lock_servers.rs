@@ -7,11 +7,11 @@
 //! - The fault leaves a server running. If this server leads the others, its clock or its slowness is that of all. The
 //!   history does not say which server leads, so only a witness can rule this out.
 
-use crate::excuses::{Rivals, notice_time};
+use crate::overlap::Rivals;
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_analysis::grants::Grant;
-use splitbrain_analysis::timeline::Effect;
+use splitbrain_analysis::timeline::{Effect, notice_time};
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{FaultKind, Name, Nanos};
 
@@ -36,7 +36,7 @@ pub(crate) fn has_ruined_majority(state: &State, fault: &LoggedFault, from: Nano
     let counts = |other: &LoggedFault| other.from <= to && (from <= other.to || ruins(other));
     let victims = peers.iter().filter(|peer| fault.action.hosts().contains(peer)).count();
     // A leader after the fault shows that enough of its victims work again.
-    let has_recovered = victims * 2 >= peers.len() && fault.to + notice_time(state) < from;
+    let has_recovered = victims * 2 >= peers.len() && fault.to + notice_time(&state.header) < from;
     !has_recovered
         && !peers.is_empty()
         && ruins_server(state, fault)
@@ -55,7 +55,7 @@ pub(crate) fn keep_locks(state: &State, fault: &LoggedFault, hosts: &[Name], to:
         grant.end().is_some_and(|(at, end)| {
             // The end of a session looks the same when it is due.
             let is_due = end.change == LockChange::Expired || grant.events[0].1.session;
-            !is_due && !is_given_back(grant) && fault.is_active_in(at.time - notice_time(state), at.time)
+            !is_due && !is_given_back(grant) && fault.is_active_in(at.time - notice_time(&state.header), at.time)
         })
     };
     // A wrong clock lets a lock expire early, and a witness on this server takes it for due.
@@ -82,7 +82,7 @@ pub(crate) fn misled_until(
         let has_replicas = state.impacts().peers(fault).len() > 1;
         let was_released = |last: &Grant| {
             let end = last.until();
-            is_given_back(last) && end <= rivals.began && !fault.is_active_in(end - notice_time(state), end)
+            is_given_back(last) && end <= rivals.began && !fault.is_active_in(end - notice_time(&state.header), end)
         };
         if (!may_need_each_server && keep_locks(state, fault, &rivals.stale, now))
             || (!has_replicas && were_elected_after_pause(state, rivals, fault))
@@ -91,7 +91,7 @@ pub(crate) fn misled_until(
             return None;
         }
         // One of several servers can be out of date, and confirm a lease that the others have ended, if it runs.
-        let runs_in_time = !silences(fault) || fault.to <= now + notice_time(state) || may_need_each_server;
+        let runs_in_time = !silences(fault) || fault.to <= now + notice_time(&state.header) || may_need_each_server;
         may_confirm_lease =
             has_replicas && runs_in_time && fault.effect() != Effect::Clock && !rivals.stale.iter().any(is_server);
     } else if !may_confirm_lease {

@@ -34,6 +34,20 @@ impl<T: Copy> Crowd<T> {
     }
 }
 
+/// Hosts that led or worked at the same time.
+pub(crate) struct Rivals {
+    /// The hosts of the overlap, and any host that was elected between them.
+    pub hosts: Vec<Name>,
+    /// Those of the hosts that may be the old leader.
+    pub stale: Vec<Name>,
+    /// Start of the overlap.
+    pub began: Nanos,
+    /// Time at which the old leader showed that it knew of its loss, or [`Nanos::MAX`].
+    pub noticed: Nanos,
+    /// Whether the overlap lasted until the end of the run.
+    pub is_endless: bool,
+}
+
 /// Returns the crowds of more than `holders` spans, in the order of their starts.
 pub(crate) fn crowds<T: Copy>(mut spans: Vec<Span<T>>, holders: usize) -> Vec<Crowd<T>> {
     spans.sort_by_key(|span| span.from);

@@ -12,11 +12,11 @@
 
 use crate::blame::{self, Blame};
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses::{Part, Rivals, notice_time};
+use crate::excuses::{Part, notice_time};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::{Findings, count};
-use crate::overlap::{Crowd, Span, crowds};
+use crate::overlap::{Crowd, Rivals, Span, crowds};
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_analysis::timeline::{Effect, Place};

@@ -16,10 +16,10 @@
 //! Caveat: an overlap that is shorter than `delay` plus two work lines and two requests is not found.
 use crate::blame;
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses::{self, Part, Rivals};
+use crate::excuses::{self, Part};
 use crate::figures::figure;
 use crate::findings::{count, describe_duration};
-use crate::overlap::{Span, crowds};
+use crate::overlap::{Rivals, Span, crowds};
 use crate::state::{State, StrongEvidence};
 use crate::story::{sentence, tell};
 use splitbrain_analysis::activity::{Line, Shift};

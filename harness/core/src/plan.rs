@@ -43,10 +43,18 @@ use crate::machines::Machine;
 use crate::named::named_enum;
 use crate::point::Call;
 use crate::script::{Condition, ScheduledFault, Trigger};
+use crate::sources::Sources;
 use crate::speed::Speed;
 use crate::time::Nanos;
 use serde_json::Value;
 use std::collections::BTreeSet;
+
+impl Sources {
+    /// Resolves a plan, which can be that of a stored history.
+    pub fn of(plan: &Plan) -> Sources {
+        Sources::of_deploy(&plan.deploy)
+    }
+}
 
 impl Plan {
     /// Returns a changed copy.

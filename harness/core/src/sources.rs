@@ -10,11 +10,11 @@
 //! | `work` | | `Line` | `Line` | | | `Line` |
 //! | `job` | | | | `Line` | | `Line` |
 //! | `shape = "turns"` and `writes` | | | | | `Write` | `Write` |
+use crate::Nanos;
 use crate::deploy::{Column, Deploy, Observe, has_group};
 use crate::event::Body;
 use crate::turns::WorkShape;
 use crate::writes::WriteEvent;
-use crate::{Nanos, Plan};
 
 /// Maximum number of keys with leaders in one run. Jobs do not count.
 pub const MAX_KEYS: usize = 100_000;
@@ -128,11 +128,6 @@ fn names_keys(observe: &Observe) -> bool {
 }
 
 impl Sources {
-    /// Resolves a plan, which can be that of a stored history.
-    pub fn of(plan: &Plan) -> Sources {
-        Sources::of_deploy(&plan.deploy)
-    }
-
     /// Like [`Sources::of`]. Only the table `[deploy]` of a plan decides its sources.
     pub fn of_deploy(deploy: &Deploy) -> Sources {
         use Source::*;

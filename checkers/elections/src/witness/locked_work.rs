@@ -13,10 +13,11 @@
 //! only after the notice time. A process that never had the lock has no loss to notice, and none of its writes is late.
 use super::{ElectionLock, Hold, began, election_locks, margin, quorum, without_lock};
 use crate::checker::{AtEnd, CheckerInfo};
-use crate::excuses::{self, Part, Rivals};
+use crate::excuses::{self, Part};
 use crate::figures::figure;
 use crate::findings::count;
 use crate::lock_promises::MARGIN;
+use crate::overlap::Rivals;
 use crate::state::State;
 use crate::story::{Sentence, sentence, tell};
 use crate::table::Kind;

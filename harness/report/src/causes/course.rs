@@ -176,6 +176,13 @@ impl<'a> Course<'a> {
         self.steps.get(&host).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns `true` if `reign` began directly after a restart of a host that had led before.
+    pub fn is_resumed(&self, reign: &Reign) -> bool {
+        let started = self.start_of(reign.host, reign.from());
+        let previous = self.reign_before(reign.host, reign.from());
+        reign.from() - started < self.notice && previous.is_some_and(|previous| previous.from() < started)
+    }
+
     /// Returns the latest reign of `host` that began before `time`.
     pub fn reign_before(&self, host: Name, time: Nanos) -> Option<&'a ReignInterval> {
         let mut reigns = self.reigns.iter();

@@ -49,7 +49,7 @@ pub(super) fn incident<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Inc
         let previous = course.reign_before(reign.host, reign.from());
         // A new epoch shows an election.
         let has_died = |old: &Reign| course.step_down(old).is_none() && old.claim.epoch == reign.claim.epoch;
-        let is_resumed = super::overlaps::is_resumed(course, reign) && previous.is_some_and(has_died);
+        let is_resumed = course.is_resumed(reign) && previous.is_some_and(has_died);
         Clue::new(harm, reign.host, anomaly.from, anomaly.to).note(Sign::Resumed, is_resumed)
     };
     Some(match anomaly.guarantee.family() {

@@ -158,15 +158,8 @@ fn has_followed_clock(course: &Course, reign: &Reign) -> bool {
 fn has_doubtful_start(course: &Course, reign: &Reign) -> bool {
     let is_beside = |other: &Reign| other.from() < reign.from() && reign.from() + SLACK < other.until();
     !course.hits(reign.host, reign.from(), reign.from()).is_empty()
-        || is_resumed(course, reign)
+        || course.is_resumed(reign)
         || (course.sources.holders == 1 && course.reigns.iter().any(is_beside))
-}
-
-/// Returns `true` if `reign` began directly after a restart of a host that had led before.
-pub(super) fn is_resumed(course: &Course, reign: &Reign) -> bool {
-    let started = course.start_of(reign.host, reign.from());
-    let previous = course.reign_before(reign.host, reign.from());
-    reign.from() - started < course.notice && previous.is_some_and(|previous| previous.from() < started)
 }
 
 fn intrusion<'a>(course: &Course<'a>, claim: &Reign, other: &Reign) -> Vec<Clue<'a>> {
@@ -182,7 +175,7 @@ fn intrusion<'a>(course: &Course<'a>, claim: &Reign, other: &Reign) -> Vec<Clue<
     let is_rival_healthy = course.sources.holders == 1 && settled <= elected + SLACK * 2 && is_undisturbed;
     let clue = pair(course, Harm::Intrusion, claim, other)
         .note(Sign::RivalHealthy, is_rival_healthy)
-        .note(Sign::Resumed, is_resumed(course, claim))
+        .note(Sign::Resumed, course.is_resumed(claim))
         .note(Sign::Returned, is_sampled && previous.is_some_and(was_interrupted))
         .measure(Figure::Since, elected - course.start_of(claim.host, elected));
     let mut clue = grants::observe(course, clue, elected);

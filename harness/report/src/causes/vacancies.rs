@@ -40,6 +40,8 @@ pub(super) fn incident<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Incident<'
     let is_slow = |reign: &Reign| reign.from() >= time && is_ready(course, reign.host, time, reign.from());
     // Between two jobs or turns, the lock is free on purpose.
     let is_free = course.sources.leader.is_some() && grants::was_free(course, time);
+    // The check of the standbys waits for the whole recovery bound after the end of the history.
+    let is_checked = anomaly.guarantee.family() == Guarantee::Standbys;
     for &host in standbys {
         let previous = course.reign_before(host, time);
         let have_all_stepped_down = standbys.iter().all(|host| has_stepped_down(course, *host, time));
@@ -47,8 +49,8 @@ pub(super) fn incident<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Incident<'
             .about(course.holds.first().map_or("", |hold| hold.grant.key()))
             .measure(Figure::Lock, course.notice)
             .measure(Figure::Since, previous.map(|reign| time - reign.ended()))
-            .note(Sign::Unready, !is_ready(course, host, time, time))
-            .note(Sign::Checked, anomaly.guarantee.family() == Guarantee::Standbys)
+            .note(Sign::Unready, !is_checked && !is_ready(course, host, time, time))
+            .note(Sign::Checked, is_checked)
             .note(Sign::SteppedDown, have_all_stepped_down)
             .note(Sign::HasLed, previous.is_some())
             .note(Sign::LockFree, is_free)

@@ -213,7 +213,8 @@ fn a_step_down_with_the_answer_to_an_old_request_shows_a_missing_timeout() {
 #[test]
 fn a_request_that_a_later_one_has_overtaken_shows_no_missing_timeout() {
     let step = |sent, ended| {
-        let (sent, ended) = (at(sent), at(ended));
+        let sent = at(sent);
+        let ended = at(ended);
         json!({"step": "SET leader", "protocol": "redis", "outcome": "fail", "sent": sent, "ended": ended})
     };
     let story = story().fault(cut("c1"), 5.0, 13.0).handover(13.8);
