@@ -177,7 +177,7 @@ impl<'a> Course<'a> {
     }
 
     /// Returns `true` if `reign` began directly after a restart of a host that had led before.
-    pub fn is_resumed(&self, reign: &Reign) -> bool {
+    pub fn is_resumed(&self, reign: &ReignInterval) -> bool {
         let started = self.start_of(reign.host, reign.from());
         let previous = self.reign_before(reign.host, reign.from());
         reign.from() - started < self.notice && previous.is_some_and(|previous| previous.from() < started)
