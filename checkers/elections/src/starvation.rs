@@ -1,7 +1,7 @@
 //! Finds replicas that *starve*: a lock used to be taken for each job or turn, and now one holder keeps it.
 //!
-//! This is a gap in the jobs of the other replicas, through which one grant lasts. The server must show that they ask
-//! for the lock. A lock that is merely unfair has a new grant for each turn.
+//! This is a gap in the jobs of the other replicas, through which one grant lasts. The server or the tap must show
+//! that they ask for the lock. A lock that is merely unfair has a new grant for each turn.
 use crate::facts::{Fact, fact};
 use crate::gap::{self, Found, Gap, Sign};
 use crate::state::State;
@@ -102,7 +102,10 @@ fn starved(
     );
     let blocked = grant.demands.iter().filter(|(_, demand)| *demand == Demand::Blocked);
     let mut waiters = blocked.map(|(host, _)| *host);
-    if !waiters.any(|host| host.is_some_and(|host| others.contains(&host))) {
+    // A server shows no waiter if the replicas only try to take the lock. The tap then shows their refusals.
+    let was_refused = |host: &Name| state.last_refusals.get(host).is_some_and(|(at, _)| *at > from.time);
+    let has_waiter = waiters.any(|host| host.is_some_and(|host| others.contains(&host)));
+    if !has_waiter && !others.iter().any(was_refused) {
         return Err(format!(
             "{title}, but the server does not show whether they asked for it"
         ));
@@ -115,7 +118,7 @@ fn starved(
             grant.from().index
         ),
         format!("From {:#} on, no fault was active (#{}).", from.time, from.index),
-        format!("{} showed that other replicas asked for the lock.", grant.server),
+        format!("Other replicas asked {} for the lock in vain.", grant.server),
         format!("They still ran without a {unit} at {:#} (#{}).", to.time, to.index),
     ];
     let hosts: Vec<_> = others.iter().copied().chain([holder]).collect();
