@@ -56,6 +56,33 @@ pub struct Definition {
     /// Requests with which the workload `register` reads and writes a document of the observed servers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub register: Option<RegisterRequests>,
+    /// With this table, `[deploy.candidate]` starts a cluster manager that promotes an OCF resource of Splitbrain.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub resource: Option<ManagedResource>,
+}
+
+/// A resource that leads, and writes to the storage, from the action `promote` to the action `demote`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ManagedResource {
+    /// Lines of the manager's log that say when the resource leads, in place of these actions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub coordinator: Option<CoordinatorLines>,
+}
+
+/// The lines with which a cluster manager shows that its host coordinates the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct CoordinatorLines {
+    /// Options with the values without which the lines do not count.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub when: BTreeMap<String, String>,
+    /// Regular expression for a line of a host that has this role.
+    pub elected: String,
+    /// Regular expression for a line of a host that does not have it.
+    pub deposed: String,
 }
 
 /// The hosts of the servers of a definition.

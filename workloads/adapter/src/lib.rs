@@ -6,7 +6,6 @@
 //! - [`helper`] and [`protocol_writer`]: Splitbrain's own processes, which run on the hosts beside the tested system;
 //! - [`observed`] and [`log_observer`]: systems whose servers elect a leader among themselves;
 //! - [`client_system`] and [`candidate_runtime`]: systems whose clients elect a leader among themselves;
-//! - [`ocf_resource`]: a resource that a cluster manager promotes.
 //!
 //! A system whose leader shows in a log or in a status needs no code: write a definition. If its workloads need a
 //! client, implement [`observed::ObservedSystem`] and [`log_observer::LogSource`].
@@ -23,7 +22,6 @@ pub mod log_pipe;
 pub mod log_stream;
 pub mod manifest;
 pub mod observed;
-pub mod ocf_resource;
 pub mod options;
 pub mod processes;
 pub mod programs;

@@ -1,8 +1,7 @@
 //! Systems that Splitbrain can deploy and check.
 //!
 //! - [`member`]: systems that run Splitbrain's own implementations of Raft and other protocols;
-//! - [`etcd`], [`zookeeper`] and `pacemaker`: installed systems whose servers elect a leader, and whose workloads need
-//!   code;
+//! - [`etcd`] and [`zookeeper`]: installed systems whose servers elect a leader, and whose workloads need code;
 //! - [`etcd_recipes`], [`zookeeper::recipes`] and [`redis::lock`]: elections among the clients of a service such as
 //!   etcd;
 //! - [`custom`]: a program of the user, in any programming language;
@@ -33,7 +32,6 @@ mod mariadb;
 pub mod member;
 mod mongodb;
 mod nats;
-mod pacemaker;
 mod postgres;
 #[cfg(feature = "databases")]
 pub mod redis;
@@ -55,6 +53,7 @@ use member::BuiltinProtocolSystem;
 use splitbrain_adapter::service::CoordinationService;
 use splitbrain_adapter::{Helper, System};
 use splitbrain_core::Plan;
+use splitbrain_core::mistyped;
 use splitbrain_node::stdio::Stdio;
 use splitbrain_protocols::registry::{self, ProtocolKind};
 
@@ -93,8 +92,8 @@ fn systems_in_rust() -> Vec<Box<dyn System>> {
         Box::new(redis::lock::RedisLock::Single),
         Box::new(redis::lock::RedisLock::Redlock),
     ]);
-    let last: [Box<dyn System>; 2] = [Box::new(pacemaker::Pacemaker), Box::new(custom::CustomSystem)];
-    members.chain(others).chain(last).collect()
+    let last: Box<dyn System> = Box::new(custom::CustomSystem);
+    members.chain(others).chain([last]).collect()
 }
 
 /// Returns the system with this name, or `None` if the name is unknown.
@@ -127,18 +126,16 @@ pub fn run_helper(kind: &str, settings: &str) -> Result<()> {
 /// Returns an error if the helper is unknown. The error lists the valid names.
 pub fn find_helper(kind: &str) -> Result<Helper> {
     let systems = systems_in_rust();
-    let mut helpers = systems.iter().flat_map(|system| system.manifest().helpers);
-    helpers.find(|helper| helper.kind == kind).copied().with_context(|| {
-        let kinds = systems
-            .iter()
-            .flat_map(|system| system.manifest().helpers)
-            .map(|helper| helper.kind);
-        let kinds: std::collections::BTreeSet<&str> = kinds.collect();
-        format!(
-            "unknown helper '{kind}': expected {helpers}",
-            helpers = kinds.into_iter().collect::<Vec<_>>().join(", ")
-        )
-    })
+    let of_systems = systems.iter().flat_map(|system| system.manifest().helpers);
+    let helpers = of_systems.chain([&defined::ocf_resource::HELPER]);
+    helpers
+        .clone()
+        .find(|helper| helper.kind == kind)
+        .copied()
+        .with_context(|| {
+            let kinds: std::collections::BTreeSet<_> = helpers.map(|helper| helper.kind).collect();
+            format!("unknown helper '{kind}': {}", mistyped::expected(kind, kinds))
+        })
 }
 
 /// Returns the system whose servers are `service`, and its plan with the options that `plan` has for the service.

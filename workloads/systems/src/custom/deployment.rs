@@ -145,10 +145,10 @@ impl<'a> Deployment<'a> {
         )
     }
 
-    /// Returns the processes of candidates that form a cluster of their own. The `members` are all hosts of the run.
-    pub(crate) fn member_processes(mut self, members: Vec<HostSpec>) -> Vec<ProcessSpec> {
-        self.candidates = members.iter().map(|host| host.name).collect();
-        self.hosts = members;
+    /// Returns the processes of candidates that form a cluster of their own. `hosts` are all hosts of the run.
+    pub(crate) fn member_processes(mut self, hosts: Vec<HostSpec>) -> Vec<ProcessSpec> {
+        self.candidates = client_system::host_names_with_role(&hosts, HostRole::Member);
+        self.hosts = hosts;
         let process = |&host| self.processes(&self.plan.deploy.candidate, host, "member", Stdio::Protocol, &[]);
         self.candidates.iter().flat_map(process).collect()
     }

@@ -1,5 +1,5 @@
 //! Parses and checks the file of a definition. `docs/reference/systems.md` describes its keys.
-use super::{DefinedSystem, programs};
+use super::{DefinedSystem, ocf_resource, programs};
 use crate::custom::{CustomSystem, RESERVED_OPTIONS};
 use crate::definitions::observer::Register;
 use crate::definitions::signal;
@@ -7,8 +7,8 @@ use crate::services::Selection;
 use serde::Deserialize;
 use splitbrain_adapter::System;
 use splitbrain_core::definition::{
-    DeclaredHosts, DeclaredOption, DeclaredProgram, DeclaredPromise, Definition, MembershipCommands, RegisterRequests,
-    SignalCase,
+    DeclaredHosts, DeclaredOption, DeclaredProgram, DeclaredPromise, Definition, ManagedResource, MembershipCommands,
+    RegisterRequests, SignalCase,
 };
 use splitbrain_core::deploy::Deploy;
 use splitbrain_core::{Environment, Guarantee, Holds, Nanos, Plan, Promise};
@@ -43,6 +43,7 @@ struct File {
     signals: Vec<SignalCase>,
     membership: Option<MembershipCommands>,
     register: Option<RegisterRequests>,
+    resource: Option<ManagedResource>,
     deploy: Deploy,
 }
 
@@ -75,6 +76,7 @@ pub fn parse(text: &str) -> Result<(Definition, splitbrain_core::deploy::Deploy)
         signals: file.signals,
         membership: file.membership,
         register: file.register,
+        resource: file.resource,
     };
     Ok((definition, file.deploy))
 }
@@ -88,6 +90,8 @@ pub(super) fn check_declarations(definition: &Definition, deploy: &Deploy) -> Re
         return Err(
             "invalid prefix in [hosts]: expected a letter from a to z, other than the c of the candidates".into(),
         );
+    } else if let Some(resource) = &definition.resource {
+        ocf_resource::check(resource, definition, deploy)?;
     } else if (definition.hosts.is_some() || definition.membership.is_some()) && deploy.has_candidates() {
         return Err("[hosts] and [membership] need observed servers without candidates: remove them".into());
     }
@@ -144,6 +148,7 @@ pub(super) fn check_defaults(system: DefinedSystem) -> Result<(), String> {
     if let Some(membership) = &system.definition.membership {
         system.settings(&plan).selects(&membership.when)?;
     }
+    system.coordinator(&plan)?;
     let is_timed = |promise: &&Promise| TIMED.contains(&promise.guarantee) && promise.holds != Holds::Never;
     let mut timed = promises.iter().filter(is_timed);
     match timed.find(|promise| promise.time_bound.is_none()) {

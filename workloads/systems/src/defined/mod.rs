@@ -11,6 +11,7 @@
 //! Caveat: a [`Manifest`] needs `'static` texts, so each distinct definition stays in memory until the process ends.
 mod file;
 pub(crate) mod library;
+pub(crate) mod ocf_resource;
 mod programs;
 pub mod user_clients;
 
@@ -21,11 +22,11 @@ use crate::declared::{self, Settings};
 use crate::services::Selection;
 use splitbrain_adapter::client_system::WORK_DURATION_OPTION;
 use splitbrain_adapter::manifest::{TriggerLogPatterns, cluster_requirements};
-use splitbrain_adapter::processes::{host_count_or_default, numbered_hosts};
+use splitbrain_adapter::processes::{host_count_or_default, numbered_hosts, storage_host};
 use splitbrain_adapter::promises::raft_safety_promises;
 use splitbrain_adapter::service::CoordinationService;
 use splitbrain_adapter::{InstallSource, Manifest, ParticipantKind, RequiredProgram, System, options};
-use splitbrain_core::definition::Definition;
+use splitbrain_core::definition::{CoordinatorLines, Definition};
 use splitbrain_core::deploy::Deploy;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::system::Requirements;
@@ -139,6 +140,11 @@ impl DefinedSystem {
             }
             _ => {}
         }
+        if self.definition.resource.is_some() && plan.stonith.is_some() {
+            return Err(format!(
+                "{name} has its own STONITH: remove --stonith, and see `splitbrain list system {name}`"
+            ));
+        }
         if let Some(membership) = &self.definition.membership
             && plan.fault_kinds().contains(&FaultKind::Membership)
             && !self.settings(plan).selects(&membership.when)?
@@ -203,9 +209,22 @@ impl DefinedSystem {
         Ok(deploy)
     }
 
-    /// Returns whether the candidates form a cluster of their own, without servers and without a storage.
+    /// Returns whether the candidates form a cluster of their own, without servers.
     fn has_members(&self) -> bool {
-        self.manifest.participant_kind == ParticipantKind::Member
+        self.manifest.participant_kind == ParticipantKind::Member || self.definition.resource.is_some()
+    }
+
+    /// Returns the lines that say when the resource leads, if the options select them.
+    fn coordinator(&self, plan: &Plan) -> Result<Option<CoordinatorLines>, String> {
+        match self
+            .definition
+            .resource
+            .as_ref()
+            .and_then(|resource| resource.coordinator.as_ref())
+        {
+            Some(lines) if self.settings(plan).selects(&lines.when)? => Ok(Some(lines.clone())),
+            _ => Ok(None),
+        }
     }
 
     fn settings<'a>(&self, plan: &'a Plan) -> Settings<'a> {
@@ -279,11 +298,14 @@ impl DefinedSystem {
             progress.failure_timeout = timeout.or(progress.failure_timeout);
         }
         if !has_epochs(&expanded.deploy) {
-            use Guarantee::{EpochsInRealTime, EpochsPerObserver, LeaderPerEpoch};
+            use Guarantee::{EpochsInRealTime, EpochsPerObserver, LeaderPerEpoch, TokenPerReign, TokensInRealTime};
             let is_stated = |guarantee| {
                 self.definition.promises.contains_key(guarantee) || expanded.deploy.promises.contains_key(guarantee)
             };
-            let unstated = [LeaderPerEpoch, EpochsPerObserver, EpochsInRealTime];
+            let mut unstated = vec![LeaderPerEpoch, EpochsPerObserver, EpochsInRealTime];
+            if self.definition.resource.is_some() {
+                unstated.extend([TokenPerReign, TokensInRealTime]);
+            }
             let unstated: Vec<_> = unstated.iter().filter(|guarantee| !is_stated(*guarantee)).collect();
             promises.retain(|promise| !unstated.contains(&&promise.guarantee));
         }
@@ -306,7 +328,9 @@ impl System for DefinedSystem {
 
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
         if self.has_members() {
-            return numbered_hosts("n", host_count_or_default(plan.nodes, 3), HostRole::Member, true);
+            let mut hosts = numbered_hosts("n", host_count_or_default(plan.nodes, 3), HostRole::Member, true);
+            hosts.extend(self.definition.resource.is_some().then(storage_host));
+            return hosts;
         }
         CustomSystem.hosts(&self.expanded(plan))
     }
@@ -371,10 +395,17 @@ impl System for DefinedSystem {
         expanded
             .options
             .extend(recovery.and_then(|promise| promise.time_bound).map(option));
-        if self.has_members() {
-            return Deployment::new(expanded, site).member_processes(self.hosts(plan));
+        if !self.has_members() {
+            return CustomSystem.process_specs(&expanded, seed, site);
         }
-        CustomSystem.process_specs(&expanded, seed, site)
+        let members = Deployment::new(expanded, site).member_processes(self.hosts(plan));
+        if self.definition.resource.is_none() {
+            return members;
+        }
+        let coordinator = self
+            .coordinator(plan)
+            .expect("the plan was checked before the deployment");
+        ocf_resource::process_specs(members, coordinator, plan, site)
     }
 }
 
@@ -414,7 +445,10 @@ fn manifest(definition: &'static Definition, deploy: &Deploy) -> Manifest {
         .chain(with_option(required).map(programs::option))
         .chain(common)
         .chain(service.into_iter().flat_map(|service| service.options).copied());
-    let mut operations = deploy.observer_operations().unwrap_or(general.operations).to_vec();
+    let mut operations = match definition.resource {
+        Some(_) => ocf_resource::OPERATIONS.to_vec(),
+        None => deploy.observer_operations().unwrap_or(general.operations).to_vec(),
+    };
     operations.extend(definition.register.iter().flat_map(|_| ["get", "set", "cas"]));
     operations.extend(definition.membership.is_some().then_some("reconfigure"));
     let own_lines = definition.marked_lines.iter().map(String::as_str);
@@ -423,12 +457,13 @@ fn manifest(definition: &'static Definition, deploy: &Deploy) -> Manifest {
     Manifest {
         name: &definition.name,
         description: &definition.description,
-        participant_kind: match deploy.has_candidates() {
+        participant_kind: match deploy.has_candidates() && definition.resource.is_none() {
             true => ParticipantKind::Client,
             false => ParticipantKind::Server,
         },
         token_source: match is_observed {
             true => "none: the program writes to its own resource",
+            false if definition.resource.is_some() => "none: the cluster manager relies on STONITH",
             false => general.token_source,
         },
         belief_source: belief.map_or(general.belief_source, |text| text.leak()),

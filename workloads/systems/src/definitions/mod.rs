@@ -34,6 +34,7 @@ pub const SHIPPED: &[&str] = &[
     include_str!("../../definitions/elasticsearch.toml"),
     include_str!("../../definitions/patroni.toml"),
     include_str!("../../definitions/keepalived.toml"),
+    include_str!("../../definitions/pacemaker.toml"),
     include_str!("../../definitions/mongodb.toml"),
     include_str!("../../definitions/controller-runtime.toml"),
     include_str!("../../definitions/postgres-advisory.toml"),

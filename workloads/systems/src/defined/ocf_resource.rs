@@ -9,15 +9,18 @@
 //! runner restarts the target about one second later.
 //!
 //! Caveat: the fencing device is always reachable, even during a partition.
-use crate::candidate_runtime::{CandidateRuntime, CommonSettings, StoreClient};
-use crate::log_pipe::{LogEvent, LogPipe};
-use crate::protocol_writer::ProtocolWriter;
-use crate::{Helper, HelperFuture, client_system, helper, processes};
 use anyhow::Result;
+use regex::Regex;
 use serde::{Deserialize, Serialize};
+use splitbrain_adapter::candidate_runtime::{CandidateRuntime, CommonSettings, StoreClient};
+use splitbrain_adapter::log_pipe::{LogEvent, LogPipe};
+use splitbrain_adapter::protocol_writer::ProtocolWriter;
+use splitbrain_adapter::{Helper, client_system, helper, processes};
+use splitbrain_core::definition::{CoordinatorLines, Definition, ManagedResource};
+use splitbrain_core::deploy::Deploy;
+use splitbrain_core::system::Stdio;
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Answer, ClusterLayout, Epoch, Name, Op, Outcome, Plan, ProcessSpec, UnsolicitedEvent};
-use splitbrain_node::stdio::Stdio;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -27,41 +30,59 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{broadcast, mpsc};
 
 /// Bash script that is both the resource agent and the fence agent.
-pub const AGENT_SCRIPT: &str = include_str!("ocf_agent.sh");
+const AGENT_SCRIPT: &str = include_str!("ocf_agent.sh");
 /// Operations of the resource.
-pub const OPERATIONS: &[&str] = &["observe", "write", "read", "next", "run", "fenced"];
-/// Helper process that implements the OCF resource. It acts as the leader while the resource is promoted.
-pub const RESOURCE_HELPER: Helper = Helper {
+pub(super) const OPERATIONS: &[&str] = &["observe", "write", "read", "next", "run", "fenced"];
+/// Helper process that implements the resource.
+pub(crate) const HELPER: Helper = Helper {
     kind: "ocf-resource",
-    run: |settings, stdio| run(settings, stdio, None),
+    run: |settings, stdio| helper::run(settings, stdio, serve),
 };
 
-/// Parses one log line. Returns whether the host is now the cluster's coordinator. Returns `None` if the line says
-/// nothing about this role.
-pub type CoordinatorParser = fn(&str) -> Option<bool>;
-
-/// Runs the resource. By default, the host counts as the leader while its resource is promoted. If `parser` is set, the
-/// cluster's coordinator counts as the leader instead. The parser detects this role from the log.
-pub fn run(settings: &str, stdio: Stdio, parser: Option<CoordinatorParser>) -> HelperFuture {
-    helper::run(settings, stdio, move |settings, requests, writer| {
-        serve(settings, parser, requests, writer)
-    })
+/// Checks the table `[resource]`, and the rest of its definition.
+pub(super) fn check(resource: &ManagedResource, definition: &Definition, deploy: &Deploy) -> Result<(), String> {
+    let has_servers = deploy.server.is_some() || deploy.server_system.is_some() || definition.membership.is_some();
+    if has_servers || deploy.judged_signal().is_some() || deploy.uses_fencing_tokens {
+        return Err("[resource] needs tokens = false and [deploy.candidate], without servers and observe".into());
+    }
+    let patterns = resource.coordinator.as_ref().map(Coordinator::new).transpose();
+    patterns
+        .map(drop)
+        .map_err(|why| format!("[resource.coordinator]: {why}"))
 }
 
-/// Describes how to start the resource's process on `host`. Panics if the option `work` in `plan` is not a valid
-/// duration.
-pub fn process_spec(helper: Helper, plan: &Plan, site: &ClusterLayout, host: Name) -> ProcessSpec {
-    let settings = Settings {
-        common: CommonSettings {
-            host,
-            work_duration: client_system::parse_work_duration(plan)
-                .expect("the plan was checked before the deployment"),
-            campaigns_on_demand: false,
-        },
-        storage: processes::storage_address(site),
-        dir: site.host_locations[&host].dir.clone(),
-    };
-    helper.process_spec(site, host, "resource", &settings)
+/// Returns the processes of the storage, of the resources, and of the `managers`. Each manager gets the agent as the
+/// file `agent.sh`.
+pub(super) fn process_specs(
+    managers: Vec<ProcessSpec>,
+    coordinator: Option<CoordinatorLines>,
+    plan: &Plan,
+    site: &ClusterLayout,
+) -> Vec<ProcessSpec> {
+    let work_duration = client_system::parse_work_duration(plan).expect("the plan was checked before the deployment");
+    let mut specs = vec![processes::storage_process_spec(plan, site)];
+    for mut manager in managers {
+        // Each host has one such process. The others are those of the keys `processes` and `logs`.
+        if manager.stdio == Stdio::Protocol {
+            let host = manager.host;
+            let settings = Settings {
+                common: CommonSettings {
+                    host,
+                    work_duration,
+                    campaigns_on_demand: false,
+                },
+                storage: processes::storage_address(site),
+                dir: site.host_locations[&host].dir.clone(),
+                coordinator: coordinator.clone(),
+            };
+            specs.push(HELPER.process_spec(site, host, "resource", &settings));
+            let agent = settings.dir.join("agent.sh");
+            manager.argv = processes::create_file_then_exec(&agent, &[AGENT_SCRIPT.to_string()], manager.argv);
+            manager.stdio = Stdio::Log;
+        }
+        specs.push(manager);
+    }
+    specs
 }
 
 #[derive(Serialize, Deserialize)]
@@ -69,6 +90,22 @@ struct Settings {
     common: CommonSettings,
     storage: SocketAddr,
     dir: PathBuf,
+    /// With these lines, the coordinator of the cluster leads, and not the promoted resource.
+    coordinator: Option<CoordinatorLines>,
+}
+
+struct Coordinator {
+    elected: Regex,
+    deposed: Regex,
+}
+
+impl Coordinator {
+    fn new(lines: &CoordinatorLines) -> Result<Coordinator, regex::Error> {
+        Ok(Coordinator {
+            elected: Regex::new(&lines.elected)?,
+            deposed: Regex::new(&lines.deposed)?,
+        })
+    }
 }
 
 /// Exit codes of the OCF action `monitor`.
@@ -80,24 +117,19 @@ struct Resource {
     runtime: Rc<CandidateRuntime>,
     writer: ProtocolWriter,
     state: Cell<u8>,
-    parser: Option<CoordinatorParser>,
+    coordinator: Option<Coordinator>,
     /// Announces each host that the runner has fenced.
     fenced: broadcast::Sender<Name>,
 }
 
-async fn serve(
-    settings: Settings,
-    parser: Option<CoordinatorParser>,
-    mut requests: mpsc::Receiver<Request>,
-    writer: ProtocolWriter,
-) -> Result<()> {
+async fn serve(settings: Settings, mut requests: mpsc::Receiver<Request>, writer: ProtocolWriter) -> Result<()> {
     let storage = StoreClient::spawn(settings.common.host, settings.storage);
     let runtime = CandidateRuntime::new(settings.common, storage, writer.clone());
     let resource = Rc::new(Resource {
         runtime,
         writer,
         state: Cell::new(STOPPED),
-        parser,
+        coordinator: settings.coordinator.as_ref().map(Coordinator::new).transpose()?,
         fenced: broadcast::Sender::new(16),
     });
     let listener = TcpListener::bind("127.0.0.1:7200").await?;
@@ -152,18 +184,20 @@ impl Resource {
 
     /// Changes the state of the resource. Returns the exit code for success.
     fn change(&self, state: u8) -> u8 {
-        if self.state.replace(state) != state && self.parser.is_none() {
+        if self.state.replace(state) != state && self.coordinator.is_none() {
             self.set_leader(state == PROMOTED, "the resource was demoted");
         }
         0
     }
 
     fn read_log(&self, event: LogEvent<'_>) {
-        let leads = self.parser.and_then(|parse| match event {
-            LogEvent::Closed => Some(false),
-            LogEvent::Line(line) => parse(line),
-        });
-        if let Some(leads) = leads.filter(|leads| *leads != self.runtime.is_leader()) {
+        let Some(coordinator) = &self.coordinator else { return };
+        let leads = match event {
+            LogEvent::Line(line) if coordinator.elected.is_match(line) => true,
+            LogEvent::Line(line) if !coordinator.deposed.is_match(line) => return,
+            _ => false,
+        };
+        if leads != self.runtime.is_leader() {
             self.set_leader(leads, "the host no longer coordinates the cluster");
         }
     }
