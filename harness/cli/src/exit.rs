@@ -1,6 +1,7 @@
 //! Prints errors, and converts them to exit codes.
 use splitbrain_core::Validity;
 use splitbrain_core::escape::{escape_json, escape_lines};
+use splitbrain_core::mistyped;
 pub use splitbrain_experiment::Error as Failure;
 pub use splitbrain_experiment::exit_code::{
     HARNESS_ERROR, INTERRUPTED, PROMISE_VIOLATED, UNKNOWN_VERDICT, USAGE_ERROR, exit_code_for_validity,
@@ -102,7 +103,6 @@ pub fn print_usage_error(error: &clap::Error) -> ExitCode {
         .unwrap_or_default()
         .trim_start_matches("error: ");
     print_as_json(message, USAGE_ERROR);
-    suggestion(message).map(|name| writeln!(std::io::stderr(), "did you mean '{name}'?"));
     ExitCode::from(USAGE_ERROR)
 }
 
@@ -118,17 +118,9 @@ fn print_as_json(message: &str, code: u8) {
     }
 }
 
-/// Returns the valid name that is most similar to a mistyped one. The message must have the form
-/// `unknown KIND 'NAME' ...`, and must list the valid names.
+/// Returns the valid name that is most similar to a mistyped one in an error of serde, such as
+/// ``unknown field `tll`, expected `ttl` or `tick` ``. The decoders of serde keep only this text.
 fn suggestion(message: &str) -> Option<&str> {
-    let (_, rest) = message.rsplit_once("unknown ")?.1.split_once(['\'', '`'])?;
-    let (typed, rest) = rest.split_once(['\'', '`']).filter(|(typed, _)| typed.len() < 64)?;
-    let names = rest
-        .split_once("expected")?
-        .1
-        .split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
-    let (distance, name) = names
-        .map(|name| (strsim::damerau_levenshtein(typed, name), name))
-        .min()?;
-    (1..=(typed.len() / 3).min(3)).contains(&distance).then_some(name)
+    let (typed, rest) = message.rsplit_once("unknown ")?.1.split_once('`')?.1.split_once('`')?;
+    mistyped::nearest(typed, rest.strip_prefix(", expected")?.split('`').skip(1).step_by(2))
 }

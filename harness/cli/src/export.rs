@@ -1,6 +1,7 @@
 //! Implements `splitbrain export`, which writes out files that the binary contains.
 use crate::exit::Failure;
 use crate::output::{format_terminal_table, print};
+use splitbrain_core::mistyped;
 use splitbrain_experiment::named_plans::NAMED_PLANS;
 use splitbrain_fetch::Files;
 use std::fs;
@@ -154,8 +155,8 @@ fn folders_of(group: &str, files: &[(PathBuf, Vec<u8>)]) -> Result<Vec<String>, 
         Some((_, _, folders)) => Ok(folders.iter().map(|folder| folder.to_string()).collect()),
         None if files.iter().any(|(path, _)| *path == manifest) => Ok(vec![client, PROTOCOL.to_string()]),
         None => Err(Failure::usage_error(format!(
-            "unknown group '{group}': expected one of {}, or a client candidate of `splitbrain fetch --list`",
-            BUNDLES.map(|(name, ..)| name).join(", ")
+            "unknown group '{group}': {}, or a client candidate of `splitbrain fetch --list`",
+            mistyped::expected(group, BUNDLES.map(|(name, ..)| name))
         ))),
     }
 }

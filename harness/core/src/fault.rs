@@ -2,6 +2,7 @@
 //!
 //! The nemesis defines how each kind of fault is selected, injected and healed (`nemesis/src/faults`).
 use crate::host::HostRole;
+use crate::mistyped;
 use crate::name::Name;
 use crate::named::named_enum;
 use crate::trigger::Trigger;
@@ -444,7 +445,10 @@ impl FromStr for Target {
                     });
                     names.ok_or_else(|| format!("target '{s}': expected process:NAME@HOST or process:NAME@leader"))?
                 }
-                _ => return Err(format!("unknown target '{s}': expected one of {}", Target::TEXT_FORMS)),
+                _ => {
+                    let expected = mistyped::expected(s, Target::TEXT_FORMS.split(", "));
+                    return Err(format!("unknown target '{s}': {expected}"));
+                }
             },
         })
     }
@@ -474,11 +478,8 @@ impl FromStr for FaultBypass {
     fn from_str(s: &str) -> Result<FaultBypass, String> {
         let found = FaultKind::without_operation().find(|kind| kind.texts().action == s);
         found.map(FaultBypass).ok_or_else(|| {
-            let names = FaultKind::without_operation()
-                .map(|kind| kind.texts().action)
-                .collect::<Vec<_>>()
-                .join(", ");
-            format!("unknown action '{s}': expected one of {names}")
+            let names = FaultKind::without_operation().map(|kind| kind.texts().action);
+            format!("unknown action '{s}': {}", mistyped::expected(s, names))
         })
     }
 }

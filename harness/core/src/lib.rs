@@ -51,6 +51,7 @@ pub mod impairment;
 pub mod link;
 pub mod machines;
 pub mod messages;
+pub mod mistyped;
 pub mod name;
 mod named;
 pub mod op;

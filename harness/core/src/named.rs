@@ -50,8 +50,8 @@ macro_rules! named_enum {
             type Err = String;
             fn from_str(s: &str) -> Result<$Enum, String> {
                 $Enum::ALL.into_iter().find(|each| each.name().eq_ignore_ascii_case(s.trim())).ok_or_else(|| {
-                    let names = $Enum::ALL.map($Enum::name).join(", ");
-                    format!(concat!("unknown ", $what, " '{}': expected one of {}"), s, names)
+                    let expected = $crate::mistyped::expected(s, $Enum::ALL.map($Enum::name));
+                    format!(concat!("unknown ", $what, " '{}': {}"), s, expected)
                 })
             }
         }

@@ -4,6 +4,7 @@
 use super::processes::path_to_string;
 use super::{Manifest, RequiredProgram, download_cache_folder};
 use splitbrain_core::environment::Isolation;
+use splitbrain_core::mistyped;
 use splitbrain_core::{Environment, Nanos, Plan};
 pub use splitbrain_protocols::options::{parse, parse_number, parse_optional_duration, parse_two_way_choice};
 use std::ffi::OsStr;
@@ -26,8 +27,8 @@ fn check_option_names(plan: &Plan, options: &[(&str, &str)]) -> Result<(), Strin
     match plan.options.keys().find(|name| !known.contains(&name.as_str())) {
         Some(name) => {
             let system = &plan.system;
-            let known = known.join(", ");
-            Err(format!("unknown option '{name}' for {system}: expected one of {known}"))
+            let expected = mistyped::expected(name, known);
+            Err(format!("unknown option '{name}' for {system}: {expected}"))
         }
         None => Ok(()),
     }

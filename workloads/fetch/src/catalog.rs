@@ -4,6 +4,7 @@ use crate::files::Files;
 use crate::program::{Build, Builder, Client, Program, is_version_number};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use splitbrain_core::mistyped;
 use std::path::{Path, PathBuf};
 
 const CLIENT_MANIFEST: &str = "client.toml";
@@ -180,7 +181,7 @@ impl Catalog {
             _ => {
                 let mut names: Vec<_> = self.programs.iter().map(|program| program.name.as_str()).collect();
                 names.dedup();
-                format!("unknown program '{name}': expected one of {}", names.join(", "))
+                format!("unknown program '{name}': {}", mistyped::expected(name, names))
             }
         }))
     }

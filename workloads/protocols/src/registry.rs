@@ -5,6 +5,7 @@ use crate::complexity::COUNT_MESSAGES_OPTION;
 use crate::votes::{REPORT_VOTES_OPTION, VoteReporter};
 use crate::{NodeSpec, Protocol, ProtocolDefinition};
 use serde::{Deserialize, Serialize};
+use splitbrain_core::mistyped;
 use splitbrain_core::seed::Rng;
 
 /// Defines [`ProtocolKind`]. Each line has the form `Variant = "name" in module`. The module must define `DEFINITION`.
@@ -125,8 +126,8 @@ fn find_by_name<'a, T>(
     Err(match names.is_empty() {
         true => format!("unknown {kind} '{wanted}': {protocol} has none"),
         false => format!(
-            "unknown {kind} '{wanted}' of {protocol}: expected one of {}",
-            names.join(", ")
+            "unknown {kind} '{wanted}' of {protocol}: {}",
+            mistyped::expected(wanted, names)
         ),
     })
 }

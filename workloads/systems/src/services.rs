@@ -2,12 +2,13 @@
 //!
 //! The flag `--servers NAME[@VERSION][:COUNT]` selects a service. Without a version, the run uses the default program
 //! of the service. With a version, it uses the program that `splitbrain fetch NAME VERSION` has installed.
-#[cfg(feature = "databases")]
 use crate::redis;
 use crate::{consul, etcd, hazelcast, kubernetes, mariadb, mongodb, nats, postgres, zookeeper};
 use splitbrain_adapter::processes::host_count_or_default;
 use splitbrain_adapter::programs::install_command_line;
 use splitbrain_adapter::service::CoordinationService;
+#[cfg(feature = "databases")]
+use splitbrain_core::mistyped;
 use splitbrain_core::{Environment, Plan};
 use splitbrain_fetch::is_version_number;
 use std::fmt;
@@ -54,8 +55,8 @@ impl<'a> Selection<'a> {
             return Err(invalid());
         }
         let service = ALL.iter().find(|service| service.name == name).ok_or_else(|| {
-            let names = ALL.iter().map(|service| service.name).collect::<Vec<_>>().join(", ");
-            format!("unknown built-in servers '{name}': expected one of {names}, or other servers in [deploy.server]")
+            let expected = mistyped::expected(name, ALL.iter().map(|service| service.name));
+            format!("unknown built-in servers '{name}': {expected}, or other servers in [deploy.server]")
         })?;
         let count = count.flatten();
         Ok(Selection {

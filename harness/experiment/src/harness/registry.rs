@@ -4,6 +4,7 @@ use crate::harness::checker::Checker;
 use crate::plans::definition_file;
 use crate::plans::plan_text::system_name;
 use splitbrain_adapter::System;
+use splitbrain_core::mistyped;
 use splitbrain_core::{Event, Header, Plan, Verdict};
 use splitbrain_protocols::ProtocolDefinition;
 use splitbrain_protocols::registry::{self as protocols, ExternalProtocol, ProtocolKind};
@@ -91,11 +92,8 @@ impl Registry {
         }
         splitbrain_systems::find_system(name).ok_or_else(|| {
             let names: Vec<_> = self.systems().iter().map(|system| system.manifest().name).collect();
-            let similar = names.iter().map(|known| (strsim::jaro(known, name), known));
-            let nearest = similar
-                .filter(|(score, _)| *score > 0.8)
-                .max_by(|a, b| a.0.total_cmp(&b.0));
-            let guess = nearest.map_or(String::new(), |(_, known)| format!("did you mean '{known}'? "));
+            let nearest = mistyped::nearest(name, names.clone());
+            let guess = nearest.map_or(String::new(), |known| format!("did you mean '{known}'? "));
             let names = names.join(", ");
             let message = format!(
                 "unknown system '{name}': {guess}for your own program, see `splitbrain init --help`\n  \
@@ -164,7 +162,7 @@ impl Registry {
     /// Returns an error if no checker has this name.
     pub(crate) fn validate_checker_name(&self, name: &str) -> Result<(), Error> {
         let names = self.checker_names();
-        let unknown = || format!("unknown checker '{name}': expected one of {}", names.join(", "));
+        let unknown = || format!("unknown checker '{name}': {}", mistyped::expected(name, names.clone()));
         names
             .contains(&name)
             .then_some(())

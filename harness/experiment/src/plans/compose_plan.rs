@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::plans::text_file;
 use splitbrain_core::compose::{Compose, ComposeContainer};
 use splitbrain_core::deploy::{DeployedProgram, Observe};
+use splitbrain_core::mistyped;
 use splitbrain_core::plan::Placement;
 use splitbrain_core::{Environment, FaultKind, HostRole, Name, Nanos, Plan};
 use splitbrain_nemesis::host_support;
@@ -184,8 +185,8 @@ fn candidate_services(plan: &Plan, services: &BTreeMap<&str, u64>) -> Result<Vec
     let named: Vec<_> = named.split(',').map(|name| name.trim().to_string()).collect();
     match named.iter().find(|name| !known.contains(&name.as_str())) {
         Some(name) => Err(Error::usage_error(format!(
-            "unknown service '{name}' in [compose]: expected {}",
-            known.join(", ")
+            "unknown service '{name}' in [compose]: {}",
+            mistyped::expected(name, known.iter().copied())
         ))),
         None => Ok(named),
     }

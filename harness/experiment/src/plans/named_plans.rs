@@ -1,4 +1,5 @@
 //! The plans that are part of this crate. Wherever a plan file is expected, the name of such a plan works too.
+use splitbrain_core::mistyped;
 use std::path::Path;
 
 /// All named plans, sorted by name.
@@ -39,6 +40,6 @@ pub(crate) fn hint(path: &Path) -> String {
     if name.contains(['/', '.']) || path.exists() {
         return String::new();
     }
-    let names = NAMED_PLANS.iter().map(|plan| plan.name).collect::<Vec<_>>().join(", ");
-    format!("\n  unknown plan name '{name}': expected one of {names}")
+    let expected = mistyped::expected(&name, NAMED_PLANS.iter().map(|plan| plan.name));
+    format!("\n  unknown plan name '{name}': {expected}")
 }

@@ -9,6 +9,7 @@ use crate::plans::machine_plan;
 use crate::runs::event_loop::create_history_header;
 use splitbrain_adapter::System;
 use splitbrain_core::fault::Target;
+use splitbrain_core::mistyped;
 use splitbrain_core::plan::{Placement, Storage, Workload};
 use splitbrain_core::script::Condition;
 use splitbrain_core::secrets::Secrets;
@@ -112,8 +113,8 @@ fn check_declarations(plan: &Plan, system: &dyn System) -> Result<(), String> {
         .flat_map(|options| options.keys());
     match varied.find(|name| !known.contains(&name.as_str())) {
         Some(name) => Err(format!(
-            "unknown option '{name}' in variations: expected one of {}",
-            known.join(", ")
+            "unknown option '{name}' in variations: {}",
+            mistyped::expected(name, known.iter().copied())
         )),
         None => Ok(()),
     }
@@ -158,10 +159,8 @@ fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String>
                 "target {target}: no such host with a server process: use host:NAME or leader"
             ));
         } else if !names.contains(process.as_str()) {
-            let names = names.into_iter().collect::<Vec<_>>().join(", ");
-            return Err(format!(
-                "unknown process '{process}' in target {target}: expected one of {names}"
-            ));
+            let expected = mistyped::expected(process.as_str(), names.iter().map(AsRef::as_ref));
+            return Err(format!("unknown process '{process}' in target {target}: {expected}"));
         }
     }
     Ok(())

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use splitbrain_core::Nanos;
 use splitbrain_core::compose::Compose;
+use splitbrain_core::mistyped;
 use std::collections::BTreeMap;
 
 /// A compose project, with all variables and paths resolved.
@@ -48,11 +49,8 @@ impl Project {
             .chain(&settings.share.services)
             .find(|name| services.get(name).is_none())
         {
-            let known: Vec<_> = entries(&services).map(|(key, _)| key.as_str()).collect();
-            bail!(
-                "unknown service '{unknown}' in [compose]: expected {}",
-                known.join(", ")
-            );
+            let expected = mistyped::expected(unknown, entries(&services).map(|(key, _)| key.as_str()));
+            bail!("unknown service '{unknown}' in [compose]: {expected}");
         }
         for (key, service) in entries_mut(&mut model, "services") {
             make_valid_input(service, &services);
