@@ -177,6 +177,17 @@ pub(super) struct SkewParams(pub [ClockParams; CLOCKS]);
 pub(super) const BYTES: usize = CLOCKS * 5 * 8;
 
 impl SkewParams {
+    /// Returns the parameters of the clock `id`. A clock that has none is not skewed.
+    pub fn of_clock(&self, id: libc::clockid_t) -> ClockParams {
+        let precise = match id {
+            libc::CLOCK_REALTIME_COARSE => libc::CLOCK_REALTIME,
+            libc::CLOCK_MONOTONIC_COARSE => libc::CLOCK_MONOTONIC,
+            other => other,
+        };
+        let index = ALL.iter().position(|clock| clock.id == precise);
+        index.map_or(ClockParams::default(), |index| self.0[index])
+    }
+
     /// Returns the parameters for a new skew that replaces the current skew.
     pub fn with_skew(&self, skew: &Skew, now: &UnskewedTimes) -> SkewParams {
         let mut words = *self;

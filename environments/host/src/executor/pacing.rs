@@ -56,7 +56,10 @@ impl Executor {
             report.busy = Some(format!("the relay on {host}"));
         }
         let flight = impaired.flight()?;
-        if flight.is_settled && !report.active.contains(&host) {
+        let has_run = report.active.contains(&host);
+        let next_port = flight.free_ports(self.pacing.line.now(), has_run)?;
+        report.next = Window::of_next_jump([report.next, Window::at(next_port)].into_iter());
+        if flight.is_settled && !has_run {
             return Ok(());
         }
         let find = |inode| {

@@ -5,21 +5,29 @@
 //!
 //! **Mechanism.** Before each jump, the sockets of the host are listed. Time waits for data that TCP keeps back or must
 //! send again, unless a fault explains this. A connection that is stuck or silent gets the deadline that its options
-//! set, and is then closed. If it is not known whether a silent peer would answer, the kernel sends a real probe.
-use super::sockets::{Connections, TcpSocket, TcpState};
+//! set. If it is not known whether a silent peer would answer, the kernel sends a real probe.
+//!
+//! Only the kernel can end a connection with `ETIMEDOUT`. The last moments before a deadline therefore pass in real time,
+//! with options that let the kernel's own timer end the connection in time.
+use super::sockets::{Connections, TcpState};
+use super::time_wait::TimeWaits;
 use crate::clock::pace::{Conditions, Path, real_now};
+use nix::errno::Errno;
 use nix::sys::socket::{getsockopt, setsockopt, sockopt};
 use splitbrain_core::Name;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 
 const MILLI: i64 = 1_000_000;
 const SECOND: i64 = 1_000_000_000;
-/// Times after which Linux gives up a connection attempt and unacknowledged data, with its default settings (tcp(7)).
-const CONNECT_LIMIT: i64 = 127 * SECOND;
-const DATA_LIMIT: i64 = 924 * SECOND;
+/// First times between two attempts to connect and to send data, and the longest time between two attempts (tcp(7)).
+const CONNECT_RETRY: i64 = SECOND;
+const DATA_RETRY: i64 = 200 * MILLI;
+const MAX_RETRY: i64 = 120 * SECOND;
+/// The default of `tcp_retries2`.
+const DATA_RETRIES: u32 = 15;
 /// Real time for a probe. The kernel sends it only after one second of silence.
 const PROBE_TIME: i64 = 1400 * MILLI;
 /// The kernel counts the age of data in ticks.
@@ -35,6 +43,7 @@ struct Options {
     idle: i64,
     interval: i64,
     probes: i64,
+    connect_retries: u32,
 }
 
 /// Whether the peer would answer a keepalive probe.
@@ -48,13 +57,23 @@ enum Peer {
     Silent,
 }
 
+/// The time since which data has waited for its acknowledgement.
+#[derive(Clone, Copy)]
+struct Stuck {
+    since: i64,
+    really_since: i64,
+}
+
 struct Watch {
     segments_in: u32,
     acknowledged: u64,
     /// Time of the hosts at which the peer was last heard.
     heard: i64,
-    /// Time of the hosts since which data has waited for its acknowledgement.
-    stuck_since: Option<i64>,
+    /// The real time of this moment.
+    really_heard: i64,
+    stuck: Option<Stuck>,
+    /// Whether the socket has other options than its program has set, so that the kernel ends it.
+    is_hurried: bool,
     peer: Peer,
     /// The inner value is `None` if no program has the socket.
     options: Option<Option<Options>>,
@@ -74,6 +93,8 @@ pub struct Flight {
     host: Name,
     connections: Connections,
     watches: BTreeMap<u64, Watch>,
+    time_waits: TimeWaits,
+    data_retries: u32,
     /// Real time at which the faults have last changed.
     changed: i64,
     /// Whether the last listing has shown nothing to wait for.
@@ -101,6 +122,28 @@ fn in_flight(state: &TcpState, path: Path, quiet: i64) -> Option<&'static str> {
     }
 }
 
+/// Returns the time after which Linux gives up, if it repeats a segment `retries` times (`tcp_model_timeout`).
+fn retry_limit(first: i64, retries: u32) -> i64 {
+    (0..=retries).map(|n| (first << n.min(10)).min(MAX_RETRY)).sum()
+}
+
+fn connect_retries(socket: &OwnedFd) -> nix::Result<u32> {
+    let mut retries = 0_u32;
+    let mut size = size_of::<u32>() as libc::socklen_t;
+    let value = (&raw mut retries).cast();
+    // SAFETY: `size` is that of the value.
+    Errno::result(unsafe {
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::IPPROTO_TCP,
+            libc::TCP_SYNCNT,
+            value,
+            &raw mut size,
+        )
+    })?;
+    Ok(retries)
+}
+
 impl Options {
     fn read(socket: &OwnedFd) -> nix::Result<Options> {
         let user_timeout = i64::from(getsockopt(socket, sockopt::TcpUserTimeout)?) * MILLI;
@@ -109,7 +152,16 @@ impl Options {
             idle: i64::from(getsockopt(socket, sockopt::TcpKeepIdle)?) * SECOND,
             interval: i64::from(getsockopt(socket, sockopt::TcpKeepInterval)?) * SECOND,
             probes: getsockopt(socket, sockopt::TcpKeepCount)?.into(),
+            connect_retries: connect_retries(socket)?,
         })
+    }
+
+    /// Returns the time after which a connection that is stuck ends.
+    fn stuck_limit(self, is_connecting: bool, data_retries: u32) -> i64 {
+        match is_connecting {
+            true => retry_limit(CONNECT_RETRY, self.connect_retries).min(self.user_timeout.unwrap_or(i64::MAX)),
+            false => self.user_timeout.unwrap_or(retry_limit(DATA_RETRY, data_retries)),
+        }
     }
 
     /// Returns the time from the last sign of the peer until keepalive ends the connection (`tcp_keepalive_timer`).
@@ -124,45 +176,96 @@ fn set_idle(inode: u64, idle: i64, find: FindSocket) {
     let _ = find(inode).map(|socket| setsockopt(&socket, sockopt::TcpKeepIdle, &((idle / SECOND) as u32)));
 }
 
+/// The time 0 stands for the default.
+fn set_user_timeout(inode: u64, timeout: i64, find: FindSocket) {
+    let _ = find(inode).map(|socket| setsockopt(&socket, sockopt::TcpUserTimeout, &((timeout / MILLI) as u32)));
+}
+
+/// What one look knows about a socket.
+struct Look<'a> {
+    inode: u64,
+    state: &'a TcpState,
+    path: Path,
+    now: i64,
+    data_retries: u32,
+    find: FindSocket<'a>,
+}
+
 impl Watch {
     fn options(&mut self, inode: u64, find: FindSocket) -> Option<Options> {
         *self.options.get_or_insert_with(|| Options::read(&find(inode)?).ok())
     }
 
-    fn update(&mut self, socket: &TcpSocket, state: &TcpState, path: Path, now: i64, find: FindSocket) {
+    fn update(&mut self, look: &Look) {
+        let Look {
+            inode,
+            state,
+            path,
+            now,
+            find,
+            ..
+        } = *look;
         if std::mem::replace(&mut self.segments_in, state.segments_in) != state.segments_in {
-            if let (Peer::Probed(_), Some(Some(options))) = (self.peer, self.options) {
-                set_idle(socket.inode, options.idle, find);
+            if let Some(Some(options)) = self.options
+                && (self.is_hurried || matches!(self.peer, Peer::Probed(_)))
+            {
+                set_idle(inode, options.idle, find);
+                set_user_timeout(inode, options.user_timeout.unwrap_or(0), find);
             }
+            self.is_hurried = false;
             self.heard = now;
+            self.really_heard = real_now();
             self.peer = if path == Path::Cut { Peer::Silent } else { Peer::Answers };
         }
         let has_progress = std::mem::replace(&mut self.acknowledged, state.acknowledged) != state.acknowledged;
         let is_stuck = path >= Path::Held && (state.has_unacknowledged || state.is_connecting || state.is_repeating);
-        self.stuck_since = match self.stuck_since {
-            Some(since) if is_stuck && !has_progress => Some(since),
-            _ => is_stuck.then_some(now),
+        self.stuck = match self.stuck {
+            Some(stuck) if is_stuck && !has_progress => Some(stuck),
+            _ => is_stuck.then(|| Stuck {
+                since: now,
+                really_since: real_now(),
+            }),
         };
     }
 
     /// Returns the time at which the kernel would end the connection, or at which this must be asked again.
-    fn tcp_wait(&mut self, inode: u64, state: &TcpState, path: Path, now: i64, find: FindSocket) -> (TcpWait, bool) {
-        let never = (TcpWait::Until(i64::MAX), false);
-        if self.stuck_since.is_none() && (!state.has_keepalive || self.peer == Peer::Answers) {
-            return never;
+    fn tcp_wait(&mut self, look: &Look) -> TcpWait {
+        if self.stuck.is_none() && (!look.state.has_keepalive || self.peer == Peer::Answers) {
+            return TcpWait::Until(i64::MAX);
         }
-        let Some(options) = self.options(inode, find) else {
-            return never;
-        };
-        if let Some(since) = self.stuck_since {
-            let default = if state.is_connecting { CONNECT_LIMIT } else { DATA_LIMIT };
-            let end = since + options.user_timeout.unwrap_or(default);
+        match (self.options(look.inode, look.find), self.stuck) {
+            (None, _) => TcpWait::Until(i64::MAX),
+            (Some(options), Some(stuck)) => self.wait_for_data(stuck, options, look),
+            (Some(options), None) => self.wait_for_peer(options, look),
+        }
+    }
+
+    fn wait_for_data(&mut self, stuck: Stuck, options: Options, look: &Look) -> TcpWait {
+        let Look { state, now, .. } = *look;
+        let end = stuck.since + options.stuck_limit(state.is_connecting, look.data_retries);
+        // The kernel reads the option when its timer fires, and then doubles the time of this timer.
+        let last_moments = end - state.retry_after * 3;
+        if now < last_moments && !self.is_hurried {
+            return TcpWait::Until(last_moments);
+        } else if look.path != Path::Cut && !state.is_repeating {
             // The acknowledgement may only be delayed.
-            return match end <= now && path != Path::Cut && !state.is_repeating {
-                true => (TcpWait::Waits("an acknowledgement of TCP"), false),
-                false => (TcpWait::Until(end), end <= now),
+            return if now < end {
+                TcpWait::Until(end)
+            } else {
+                TcpWait::Waits("an acknowledgement of TCP")
             };
+        } else if !self.is_hurried {
+            self.is_hurried = true;
+            let timeout = real_now() - stuck.really_since + end - now;
+            set_user_timeout(look.inode, timeout.max(MILLI), look.find);
         }
+        TcpWait::Waits("a timeout of TCP")
+    }
+
+    fn wait_for_peer(&mut self, options: Options, look: &Look) -> TcpWait {
+        let Look {
+            inode, path, now, find, ..
+        } = *look;
         if let Peer::Doubtful(answered, changed) = self.peer {
             self.heard += (answered - self.heard).max(0) / options.idle * options.idle;
             let first = self.heard + options.idle;
@@ -170,7 +273,7 @@ impl Watch {
             if path == Path::Cut {
                 self.peer = Peer::Silent;
             } else if now < probe {
-                return (TcpWait::Until(probe), false);
+                return TcpWait::Until(probe);
             } else {
                 set_idle(inode, SECOND, find);
                 self.peer = Peer::Probed(real_now() + PROBE_TIME);
@@ -178,23 +281,35 @@ impl Watch {
         }
         if let Peer::Probed(until) = self.peer {
             if real_now() < until {
-                return (TcpWait::Waits("a keepalive probe of TCP"), false);
+                return TcpWait::Waits("a keepalive probe of TCP");
             }
             set_idle(inode, options.idle, find);
             self.peer = Peer::Silent;
         }
         let end = self.heard + options.keepalive_limit();
-        (TcpWait::Until(end), end <= now)
+        let last_moments = end - (self.really_heard + PROBE_TIME - real_now()).max(0);
+        if now < last_moments {
+            return TcpWait::Until(last_moments);
+        } else if end <= now {
+            // Each call lets the timer of keepalive fire. It first sends a probe, and then ends the connection.
+            self.is_hurried = true;
+            set_user_timeout(inode, MILLI, find);
+            set_idle(inode, SECOND, find);
+        }
+        TcpWait::Waits("a timeout of TCP")
     }
 }
 
 impl Flight {
     /// Watches the network namespace of the calling thread.
     pub fn open(host: Name) -> io::Result<Flight> {
+        let retries = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_retries2").unwrap_or_default();
         Ok(Flight {
             host,
             connections: Connections::open()?,
             watches: BTreeMap::new(),
+            time_waits: TimeWaits::default(),
+            data_retries: retries.trim().parse().unwrap_or(DATA_RETRIES),
             changed: 0,
             is_settled: false,
         })
@@ -220,7 +335,12 @@ impl Flight {
         Ok(())
     }
 
-    /// Closes the connections whose time is over at `now`, and returns what the others wait for.
+    /// Frees the ports of ended connections. Returns the time at which it must be called again.
+    pub fn free_ports(&mut self, now: i64, has_run: bool) -> io::Result<i64> {
+        self.time_waits.look(&self.connections, now, has_run)
+    }
+
+    /// Lets the connections end whose time is over at `now`, and returns what the others wait for.
     pub fn look(&mut self, conditions: &Conditions, now: i64, find: FindSocket) -> io::Result<TcpWait> {
         let quiet = real_now() - self.changed;
         let mut earlier = std::mem::take(&mut self.watches);
@@ -232,18 +352,24 @@ impl Flight {
                 segments_in: u32::MAX,
                 acknowledged: 0,
                 heard: now,
-                stuck_since: None,
+                really_heard: real_now(),
+                stuck: None,
+                is_hurried: false,
                 peer: Peer::Answers,
                 options: None,
             });
-            watch.update(&socket, &state, path, now, find);
-            match watch.tcp_wait(socket.inode, &state, path, now, find) {
-                (_, true) => {
-                    self.connections.destroy(&socket)?;
-                    waits = Some("a timeout of TCP");
-                }
-                (TcpWait::Waits(why), _) => waits = Some(why),
-                (TcpWait::Until(time), _) => next = next.min(time),
+            let look = Look {
+                inode: socket.inode,
+                state: &state,
+                path,
+                now,
+                data_retries: self.data_retries,
+                find,
+            };
+            watch.update(&look);
+            match watch.tcp_wait(&look) {
+                TcpWait::Waits(why) => waits = Some(why),
+                TcpWait::Until(time) => next = next.min(time),
             }
             waits = waits.or(in_flight(&state, path, quiet));
             self.watches.insert(socket.cookie(), watch);
@@ -286,6 +412,15 @@ mod tests {
     }
 
     #[test]
+    fn the_limits_of_retries_are_those_of_the_manual() {
+        assert_eq!(
+            [1, 6].map(|retries| retry_limit(CONNECT_RETRY, retries) / SECOND),
+            [3, 127]
+        );
+        assert_eq!(retry_limit(DATA_RETRY, DATA_RETRIES), 924_600 * MILLI);
+    }
+
+    #[test]
     fn a_user_timeout_replaces_the_number_of_probes() {
         let limit = |user_timeout: Option<i64>| {
             let options = Options {
@@ -293,6 +428,7 @@ mod tests {
                 idle: 10 * SECOND,
                 interval: 5 * SECOND,
                 probes: 9,
+                connect_retries: 6,
             };
             options.keepalive_limit() / SECOND
         };

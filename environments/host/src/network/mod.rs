@@ -44,6 +44,7 @@ mod shaper;
 mod sockets;
 pub mod stand_in;
 pub mod tap;
+mod time_wait;
 pub mod tls;
 
 pub use prober::{PROBE_UDP_PORT, ProbeArrival, ProbeBurst, monotonic_raw_now};

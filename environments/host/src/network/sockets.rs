@@ -47,6 +47,8 @@ pub struct TcpState {
     pub has_unacknowledged: bool,
     pub has_unsent: bool,
     pub has_keepalive: bool,
+    /// Real nanoseconds after which TCP sends again.
+    pub retry_after: i64,
     /// Real nanoseconds since data was last sent.
     pub sent_ago: i64,
     /// Numbers of the segments that have arrived, and of the bytes that the peer has acknowledged.
@@ -75,6 +77,7 @@ impl TcpState {
             has_unacknowledged: unacknowledged > 0,
             has_unsent: unsent > 0,
             has_keepalive: timer == KEEPALIVE_TIMER,
+            retry_after: i64::from(word(8)) * 1000,
             sent_ago: i64::from(sent_ago) * 1_000_000,
             segments_in,
             acknowledged: acknowledged.into(),
@@ -92,7 +95,19 @@ impl Connections {
 
     /// Returns the connections that can still send or receive.
     pub fn list(&self) -> io::Result<Vec<(TcpSocket, TcpState)>> {
-        let states: u32 = ALL_STATES & !(1 << TIME_WAIT | 1 << CLOSED | 1 << LISTENING);
+        self.list_in(ALL_STATES & !(1 << TIME_WAIT | 1 << CLOSED | 1 << LISTENING))
+    }
+
+    /// Returns the connections that have ended, and still keep their ports (`TIME_WAIT`).
+    pub fn list_ended(&self) -> io::Result<Vec<TcpSocket>> {
+        Ok(self
+            .list_in(1 << TIME_WAIT)?
+            .into_iter()
+            .map(|(socket, _)| socket)
+            .collect())
+    }
+
+    fn list_in(&self, states: u32) -> io::Result<Vec<(TcpSocket, TcpState)>> {
         // `struct inet_diag_req`
         let query = [
             &[0, 0, 0, 1 << (INFO - 1)][..],

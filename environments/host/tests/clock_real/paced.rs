@@ -120,12 +120,12 @@ const WAITS: [(&str, fn()); 12] = [
     }),
 ];
 
-/// Returns the waits that a pacer can end here. A container without SYS_PTRACE hides the sockets from it.
+/// Returns the waits that a pacer can end here. A container without SYS_PTRACE hides the descriptors from it.
 fn known_waits() -> impl Iterator<Item = (&'static str, fn())> {
     let sees_sockets = splitbrain_host::linux::tree::copy_descriptor(std::process::id().cast_signed(), 1).is_ok();
     WAITS
         .into_iter()
-        .filter(move |(name, _)| sees_sockets || *name != "socket")
+        .filter(move |(name, _)| sees_sockets || !["socket", "timerfd"].contains(name))
 }
 
 /// Starts all waits, and prints a line for each that has taken its time.

@@ -53,6 +53,59 @@ fn the_start_of_a_process_is_in_the_time_of_the_system() {
     assert!(log.contains("agrees"), "{log}");
 }
 
+/// Runs a Python program in skipped time, and returns its log and the notes of the run.
+fn run_python(program: &str, time_limit: &str, script: &str) -> (String, String) {
+    let bench = Bench::new();
+    let plan = format!(
+        "candidates = 1\ntime-limit = '{time_limit}'\ncheck-standbys = false\nscript = [{script}]
+         [deploy]\nfailure-timeout = '5s'
+         [deploy.candidate]\ncommand = '/usr/bin/python3 app.py'\nfiles = ['app.py']\nobserve.elected = '^won$'"
+    );
+    fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    fs::write(bench.dir.path().join("app.py"), program).unwrap();
+    let faults = if script.is_empty() { "--faults none" } else { "" };
+    let ran = bench
+        .run(&format!("run plan.toml {faults} --seed 1 --speed auto"))
+        .exits(0);
+    let log = fs::read_to_string(bench.latest("candidate").join("logs/c1-candidate.log")).unwrap();
+    (log, ran.out + &ran.err)
+}
+
+#[test]
+fn the_kernel_behaves_as_in_real_time() {
+    let (log, notes) = run_python(include_str!("speed/kernel.py"), "15m", "");
+    assert!(log.contains("9 probes have ended") && !log.contains("wrong"), "{log}");
+    assert!(notes.contains("the programs saw"), "{notes}");
+}
+
+/// Waits for a time of the wall clock that is a minute away, and prints how long this took.
+const WALL: &str = r#"import multiprocessing, time
+print("won", flush=True)
+began = time.monotonic()
+multiprocessing.Semaphore(0).acquire(timeout=60)
+print("minutes:", round((time.monotonic() - began) / 60), flush=True)
+time.sleep(3600)"#;
+
+#[test]
+fn a_step_of_the_clock_moves_a_wait_for_a_time() {
+    let step = "{ at = '5s', lasting = '4m', fault = 'clock', target = 'leader', \
+                clock = { offset = '-2m', clocks = 'realtime' } }";
+    let (log, _) = run_python(WALL, "5m", step);
+    assert!(log.contains("minutes: 3"), "{log}");
+}
+
+#[test]
+fn what_cannot_follow_a_jump_keeps_the_real_time() {
+    for (work, reason) in [
+        ("os.read(os.open('/proc/uptime', os.O_RDONLY), 1)", "reads /proc/uptime"),
+        ("for _ in range(400_000): os.stat('/usr')", "looks at so many files"),
+    ] {
+        let program = format!("import os, time\nprint('won', flush=True)\ntime.sleep(0.5)\n{work}\ntime.sleep(3600)");
+        let (_, notes) = run_python(&program, "4s", "");
+        assert!(notes.contains(reason), "{notes}");
+    }
+}
+
 const SOCKETS: &str = include_str!("speed/sockets.py");
 
 #[test]
@@ -78,7 +131,7 @@ fn tcp_keeps_its_times_when_the_clock_jumps() {
         own.collect::<Vec<f64>>()
     };
     // The upper bounds only tell these times from those of a timer in real time, which would never fire.
-    for (name, expected) in [("read", 8.0), ("user", 21.0), ("keepalive", 65.0)] {
+    for (name, expected) in [("read", 8.0), ("user", 21.0), ("keepalive", 65.0), ("connect", 3.0)] {
         let found = times(name);
         assert!(
             found.len() == 1 && (expected - 1.0..expected + 10.0).contains(&found[0]),
@@ -95,16 +148,17 @@ fn tcp_keeps_its_times_when_the_clock_jumps() {
     assert!(slow.len() > 2 && slow[1..].iter().all(|time| **time < 12.0), "{log}");
 }
 
-/// Computes for a second after each long sleep, and prints by how much the clock has jumped meanwhile.
+/// Computes for a second after each long sleep, and prints by how many tens of seconds the clock has jumped meanwhile.
 const COMPUTER: &str = r#"import time
-lead = lambda: time.clock_gettime(time.CLOCK_BOOTTIME) - float(open("/proc/uptime").read().split()[0])
+real_time = lambda: sum(map(int, open("/proc/self/schedstat").read().split()[:2])) / 1e9
+lead = lambda: time.monotonic() - real_time()
 print("won", flush=True)
 while True:
     time.sleep(600)
     before, began = lead(), time.process_time()
     while time.process_time() < began + 1:
         pass
-    print("jumped", round(lead() - before), flush=True)"#;
+    print("jumped", round((lead() - before) / 10), flush=True)"#;
 
 fn skipped(bench: &Bench) -> (Nanos, Nanos) {
     let mut events = bench.history("candidate").events.into_iter().rev();

@@ -24,6 +24,11 @@ const SENDING: [libc::c_long; 6] = [
     libc::SYS_connect,
 ];
 
+/// Returns `true` if the timeout of a socket can end the call with this number.
+pub(super) fn is_on_socket(number: libc::c_long) -> bool {
+    RECEIVING.contains(&number) || SENDING.contains(&number)
+}
+
 /// Returns the timeout of the call in which a thread sleeps, and the error with which it ends. Fails if the thread
 /// runs, or if the socket cannot be examined.
 pub(super) fn socket_timeout(pid: i32, tid: i32) -> std::io::Result<Option<(Duration, i32)>> {

@@ -65,8 +65,11 @@ const TIMED_FUTEXES: [i32; 5] = [
     FUTEX_LOCK_PI2,
 ];
 
-/// The calls that set a timer.
+/// The calls that set or read a timer.
 const TIMERS: &[c_long] = &[
+    libc::SYS_timerfd_gettime,
+    libc::SYS_timer_gettime,
+    libc::SYS_getitimer,
     libc::SYS_timerfd_settime,
     libc::SYS_timer_settime,
     libc::SYS_setitimer,
@@ -79,6 +82,7 @@ pub(super) const READINGS: &[c_long] = &[
     libc::SYS_clock_gettime,
     libc::SYS_gettimeofday,
     libc::SYS_times,
+    libc::SYS_sysinfo,
     #[cfg(target_arch = "x86_64")]
     libc::SYS_time,
 ];
@@ -261,10 +265,9 @@ pub(super) fn filter() -> Vec<u8> {
     }
     TIMERS.iter().for_each(|number| on(*number, &[trace]));
     INSPECTIONS.iter().for_each(|(number, _)| on(*number, &[trace]));
-    // Only the flags with which Python and Go read a file stop a call. Redis reads its own `stat` all the time.
     for &(number, path) in OPENINGS {
-        let flags = keep_bits(libc::O_ACCMODE | libc::O_DIRECTORY | libc::O_CLOEXEC);
-        let reads = equals(libc::O_CLOEXEC.cast_unsigned(), 0, 1);
+        let flags = keep_bits(libc::O_ACCMODE | libc::O_DIRECTORY);
+        let reads = equals(libc::O_RDONLY.cast_unsigned(), 0, 1);
         on(number, &[load_argument(path + 1), flags, reads, trace, allow]);
     }
     let [socket, receiving, sending] = [libc::SOL_SOCKET, libc::SO_RCVTIMEO, libc::SO_SNDTIMEO].map(i32::cast_unsigned);

@@ -3,13 +3,16 @@ use super::line::real_now;
 use super::tracer::{InjectedCall, Purpose, Thread, Tracer};
 use super::window::Window;
 use crate::clock::trace::request;
+use splitbrain_core::Name;
 
 impl Thread {
     /// Returns when the wait of the thread should end, unless the pacer has ended it.
     pub fn window(&self) -> Option<Window> {
         match (&self.inside, self.socket_wait) {
             (Some((_, Purpose::Wait(wait))), _) => (!wait.is_due).then_some(wait.window),
-            (None, Some(wait)) => (!wait.is_due).then_some(Window::at(wait.deadline)),
+            (&Some((_, Purpose::SocketWait(wait))), _) | (None, Some(wait)) => {
+                (!wait.is_due).then_some(Window::at(wait.deadline))
+            }
             _ => None,
         }
     }
@@ -26,6 +29,18 @@ impl Tracer {
         !thread.is_stopped && !self.conditions.paused.contains(&thread.host)
     }
 
+    /// Lets the threads of `host` begin their waits for a time of a clock again, because this clock has changed.
+    pub(super) fn repeat_absolute_waits(&self, host: Name) {
+        for (tid, thread) in &self.threads {
+            if let Some((regs, Purpose::Wait(_))) = &thread.inside
+                && thread.host == host
+                && !regs.system_call().is_relative()
+            {
+                interrupt(*tid);
+            }
+        }
+    }
+
     /// Ends the waits and the timers that are due. Returns the time of the hosts at which the next one is.
     pub(super) fn wake_due(&mut self) -> i64 {
         let now = self.line.now();
@@ -36,6 +51,7 @@ impl Tracer {
             };
             let is_due = match (&mut thread.inside, &mut thread.socket_wait) {
                 (Some((_, Purpose::Wait(wait))), _) if wait.lead != self.line.lead => &mut wait.is_due,
+                (Some((_, Purpose::SocketWait(wait))), _) => &mut wait.is_due,
                 // The thread may have begun another call since it was seen.
                 (None, Some(wait))
                     if due > now || thread.probe.as_ref().and_then(|probe| probe.run_count()) == thread.runs =>
@@ -57,7 +73,7 @@ impl Tracer {
         next
     }
 
-    /// Lets a thread of each process set the timers again that are due, so that they expire at once.
+    /// Lets the timers expire that are due. For one that sends a signal, a thread of its process must set it again.
     fn wake_timers(&mut self, now: i64) -> i64 {
         let mut next = i64::MAX;
         for (pid, process) in self
@@ -72,9 +88,14 @@ impl Tracer {
                 let is_set = timer.catch_up(real);
                 match timer.overdue_at(self.line) {
                     Some(due) if due > now => next = next.min(due),
+                    Some(_) if timer.has_descriptor() => {
+                        return timer.expire_descriptor(*pid, self.line).unwrap_or_else(|error| {
+                            self.obstacle = Some(format!("a timerfd cannot follow a jump: {error}"));
+                            false
+                        });
+                    }
                     Some(_) if calls.contains(&InjectedCall::Repeat(*key)) => {}
-                    Some(_) if timer.exists(*pid) => calls.push(InjectedCall::Repeat(*key)),
-                    Some(_) => return false,
+                    Some(_) => calls.push(InjectedCall::Repeat(*key)),
                     None => {}
                 }
                 is_set
@@ -83,8 +104,8 @@ impl Tracer {
                 .threads
                 .iter()
                 .filter(|(_, thread)| thread.pid == *pid && !thread.is_stopped);
-            // A read from a socket would begin its timeout anew.
-            let lender = own.min_by_key(|(_, thread)| thread.socket_wait.is_some());
+            // The kernel gives the signal to the main thread, unless this one is borrowed.
+            let lender = own.min_by_key(|(tid, thread)| (*tid == pid, thread.socket_wait.is_some()));
             if let Some((tid, _)) = lender
                 && calls.len() > waiting
             {

@@ -4,7 +4,8 @@
 //! take each lock for stale.
 use super::calls::{Call, INSPECTIONS};
 use super::line::Past;
-use super::waits::SECOND;
+use super::waits::{MILLI, SECOND};
+use crate::clock::skew_params;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -14,8 +15,36 @@ const STATX: &[usize] = &[96, 64, 80, 112];
 /// Number of bytes that both structures have on all processors.
 const SIZE: usize = 128;
 
-/// Corrects the structure that `call` has filled.
-pub(super) fn correct(call: &Call, past: &Past, memory: &File) -> Option<()> {
+/// Nanoseconds by which the tracer delays an inspection. It then takes 20 times as long.
+const COST: i64 = 25_000;
+/// Part of its time that a thread may lose in this way.
+const HARMLESS_PART: i64 = 10;
+/// Delay that is harmless beside any timeout.
+const HARMLESS: i64 = 100 * MILLI;
+
+/// The time by which its inspections of files have lately delayed a thread.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Delay {
+    sum: i64,
+    last: i64,
+}
+
+impl Delay {
+    /// Adds an inspection. Returns `true` if the delay exceeds five times the `slack` of timers.
+    pub fn is_too_long(&mut self, now: i64, slack: i64) -> bool {
+        self.sum = (self.sum - (now - self.last) / HARMLESS_PART).max(0) + COST;
+        self.last = now;
+        self.sum > HARMLESS.max(slack * 5)
+    }
+}
+
+/// Returns `true` while the kernel still gives `stamp` to files. A jump would then move a time that a program has seen.
+pub(super) fn is_ambiguous(stamp: i64) -> bool {
+    (0..20 * MILLI).contains(&(stamp - skew_params::read(libc::CLOCK_REALTIME_COARSE)))
+}
+
+/// Corrects the structure that `call` has filled. Returns the kernel's stamp of the last change.
+pub(super) fn correct(call: &Call, past: &Past, memory: &File) -> Option<i64> {
     let address = call.arguments[INSPECTIONS.iter().find(|inspection| inspection.0 == call.number)?.1];
     let positions = if call.number == libc::SYS_statx { STATX } else { STAT };
     let mut bytes = [0; SIZE];
@@ -30,7 +59,8 @@ pub(super) fn correct(call: &Call, past: &Past, memory: &File) -> Option<()> {
             bytes[position + 8..][..4].copy_from_slice(&(time.rem_euclid(SECOND) as u32).to_le_bytes());
         }
     }
-    memory.write_all_at(&bytes, address).ok()
+    memory.write_all_at(&bytes, address).ok()?;
+    Some(changed)
 }
 
 fn time_at(bytes: &[u8]) -> Option<i64> {

@@ -5,6 +5,7 @@
 //!
 //! The processes that are not traced count too (`helpers`).
 use super::blocked::socket_timeout;
+use super::files;
 use super::line::real_now;
 use super::tracer::{Purpose, SocketWait, Tracer};
 use super::window::Window;
@@ -44,7 +45,7 @@ impl Tracer {
         for (tid, thread) in &mut self.threads {
             let process = self.processes.get(&thread.pid);
             if !process.is_some_and(|process| process.has_run && process.has_socket_timeouts)
-                || matches!(thread.inside, Some((_, Purpose::Wait(_))))
+                || matches!(thread.inside, Some((_, Purpose::Wait(_) | Purpose::SocketWait(_))))
             {
                 continue;
             }
@@ -74,6 +75,9 @@ impl Tracer {
         let is_running = |tid| self.threads.get(tid)?.probe.as_ref()?.state();
         if is_running(&self.last_running) == Some(b'R') || real_now() < self.moment_end {
             return Err(self.last_running);
+        }
+        if files::is_ambiguous(self.seen_stamp) {
+            return Err(0);
         }
         self.helpers.update(|pid| self.processes.contains_key(&pid));
         let before = self.measure();

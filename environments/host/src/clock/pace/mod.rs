@@ -7,13 +7,13 @@
 //! `exec`, it writes the block of the clock fault into the vDSO, with the lead of the run's [`TimeLine`]. A seccomp
 //! filter stops the calls that have a timeout (`calls`), so the pacer knows each deadline (`waits`, `timers`,
 //! `blocked`). It tells the control process whether all threads sleep (`idle`), and how far time may then jump
-//! (`window`). After a jump, it ends the waits that are due. It also corrects the start times of processes (`starts`)
-//! and the times of files (`files`), and keeps Valkey from the processor's counter (`redis`).
+//! (`window`). After a jump, it ends the waits that are due. It also corrects the times in `/proc` (`proc_files`) and
+//! those of files (`files`), and keeps Valkey from the processor's counter (`redis`).
 //!
 //! A process is traced before it starts its program: a child waits for this ([`Admission`]), and so does the
 //! entry point of a container ([`gate`]). The kernel kills all traced processes when the pacer ends.
 //!
-//! Caveat: a call that reads a timer returns the real remaining time.
+//! Caveat: after a jump, the signal of a timer waits for the next system call of its process.
 mod blocked;
 mod calls;
 mod client;
@@ -22,11 +22,12 @@ mod files;
 pub mod gate;
 mod helpers;
 mod idle;
+mod interception;
 mod line;
+mod proc_files;
 mod redis;
 mod registers;
 mod serve;
-mod starts;
 mod timers;
 mod tracer;
 mod waits;

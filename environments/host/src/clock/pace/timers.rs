@@ -1,11 +1,14 @@
 //! Remembers the timers that a process has set, so that the pacer can let them expire after a jump.
 use super::calls::{Call, Unit, is_paced};
-use super::line::{TimeLine, offset_of, real_now};
-use super::waits::{MILLI, SECOND};
-use crate::linux::tree::read_proc;
+use super::line::{TimeLine, real_now};
+use super::waits::{MILLI, SECOND, moment_of};
+use crate::clock::skew_params::SkewParams;
+use crate::linux::tree::{copy_descriptor, read_proc};
+use nix::errno::Errno;
 use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
 
 /// Identifies a timer within its process: the number of the call, and the descriptor or the id.
 pub(super) type Key = (libc::c_long, i32);
@@ -18,8 +21,49 @@ pub(super) struct Timer {
     interval: i64,
     /// Real time at which the kernel lets the timer expire next.
     real_expiry: i64,
-    /// What the descriptor of the call referred to. The program may close it, and use its number again.
-    file: Option<PathBuf>,
+}
+
+/// The request `TFD_IOC_SET_TICKS`, which sets the number of expiries that a timerfd reports.
+const SET_TICKS: libc::Ioctl = 0x4008_5400;
+
+/// The time that a timer has left, for a call that reports it.
+#[derive(Clone, Copy)]
+pub(super) struct Remainder {
+    /// Address of the interval and the remaining time, or 0.
+    address: u64,
+    unit: Unit,
+    left: i64,
+}
+
+impl Remainder {
+    /// Returns the result of `alarm`.
+    pub fn seconds(self) -> i64 {
+        ((self.left + SECOND / 2) / SECOND).max(1)
+    }
+
+    /// Replaces the real time that the kernel has reported, unless the timer is off.
+    pub fn report(self, memory: &File) {
+        if self.address != 0 && self.unit.read(memory, self.address + 16) > Some(0) {
+            // The kernel has just written to this address.
+            let _ = memory.write_all_at(&self.unit.encode(self.left), self.address + 16);
+        }
+    }
+}
+
+/// Returns the timer that `call` reads.
+pub(super) fn read_by(call: &Call) -> Option<Key> {
+    let setter = match call.number {
+        libc::SYS_getitimer => libc::SYS_setitimer,
+        libc::SYS_timer_gettime => libc::SYS_timer_settime,
+        libc::SYS_timerfd_gettime => libc::SYS_timerfd_settime,
+        _ => return None,
+    };
+    Some((setter, call.int(0)))
+}
+
+fn field<T: std::str::FromStr>(text: &str, name: &str) -> Option<T> {
+    text.lines()
+        .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
 }
 
 /// Returns the position and the unit of the argument with the interval and the first expiry of a timer.
@@ -30,17 +74,8 @@ fn timer_argument(call: &Call) -> (usize, Unit) {
     }
 }
 
-fn file_of(pid: i32, call: &Call) -> Option<PathBuf> {
-    let has_descriptor = call.number == libc::SYS_timerfd_settime;
-    has_descriptor.then(|| std::fs::read_link(format!("/proc/{pid}/fd/{}", call.int(0))).ok())?
-}
-
 /// Returns the clock of a timer. Fails if the kernel does not tell it.
 fn clock_of(pid: i32, call: &Call) -> Result<Option<libc::clockid_t>, String> {
-    let field = |text: &str, name| {
-        text.lines()
-            .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
-    };
     Ok(match call.number {
         libc::SYS_setitimer => (call.int(0) == libc::ITIMER_REAL).then_some(libc::CLOCK_MONOTONIC),
         libc::SYS_timerfd_settime => {
@@ -60,18 +95,33 @@ fn clock_of(pid: i32, call: &Call) -> Result<Option<libc::clockid_t>, String> {
 }
 
 /// Returns the first expiry and the interval that `call` sets, and makes the call a relative one.
-fn read_times(call: &mut Call, clock: libc::clockid_t, memory: &File, now: i64) -> Option<(Option<i64>, i64)> {
+fn read_times(
+    call: &mut Call,
+    clock: libc::clockid_t,
+    memory: &File,
+    now: i64,
+    skew: &SkewParams,
+) -> Option<(Option<i64>, i64)> {
     let (position, unit) = timer_argument(call);
     let interval = unit.read(memory, call.arguments[position])?;
     let first = unit.read(memory, call.arguments[position].checked_add(16)?)?;
     let is_absolute = position == 2 && std::mem::take(&mut call.arguments[1]) & 1 != 0;
-    let origin = if is_absolute { -offset_of(clock) } else { now };
-    Some(((first != 0).then(|| origin.saturating_add(first)), interval))
+    let next = match is_absolute {
+        true => moment_of(first, clock, now, skew),
+        false => now.saturating_add(first),
+    };
+    Some(((first != 0).then_some(next), interval))
 }
 
 impl Timer {
     /// Reads what `call` sets. Returns `None` if the kernel refuses the call, or if a jump does not affect it.
-    pub fn of(mut call: Call, pid: i32, memory: &File, line: TimeLine) -> Result<Option<Timer>, String> {
+    pub fn of(
+        mut call: Call,
+        pid: i32,
+        memory: &File,
+        line: TimeLine,
+        skew: &SkewParams,
+    ) -> Result<Option<Timer>, String> {
         let now = line.now();
         let times = match call.number {
             #[cfg(target_arch = "x86_64")]
@@ -83,14 +133,13 @@ impl Timer {
             }
             _ => clock_of(pid, &call)?
                 .filter(|clock| is_paced(*clock))
-                .and_then(|clock| read_times(&mut call, clock, memory, now)),
+                .and_then(|clock| read_times(&mut call, clock, memory, now, skew)),
         };
         Ok(times.map(|(next, interval)| Timer {
             call,
             next,
             interval,
             real_expiry: i64::MAX,
-            file: file_of(pid, &call),
         }))
     }
 
@@ -98,10 +147,23 @@ impl Timer {
         (self.call.number, self.call.int(0))
     }
 
-    /// Returns the whole seconds until the timer expires, as `alarm` does.
-    pub fn seconds_left(&self, line: TimeLine) -> i64 {
-        self.next
-            .map_or(0, |next| (next - line.now() + SECOND - 1).max(0) / SECOND)
+    pub fn has_descriptor(&self) -> bool {
+        self.call.number == libc::SYS_timerfd_settime
+    }
+
+    /// Returns where the call that sets this timer reports the previous setting.
+    pub fn address_of_old_value(&self) -> u64 {
+        self.call.arguments[timer_argument(&self.call).0 + 1]
+    }
+
+    /// Returns what a call must report at `address`, if the timer is set.
+    pub fn remainder(&mut self, address: u64, line: TimeLine) -> Option<Remainder> {
+        self.catch_up(real_now());
+        Some(Remainder {
+            address,
+            unit: timer_argument(&self.call).1,
+            left: (self.next? - line.now()).max(1),
+        })
     }
 
     /// Notes the expiries that the kernel has carried out until the real time `now`. Returns `false` after the last.
@@ -121,9 +183,32 @@ impl Timer {
             .filter(|next| self.real_expiry > (next - line.lead).saturating_add(MILLI))
     }
 
-    /// Returns `false` if the descriptor is another one now.
-    pub fn exists(&self, pid: i32) -> bool {
-        file_of(pid, &self.call) == self.file
+    /// Adds the expiries that are due to a timerfd, and sets it on `line`. Returns `false` if no more follow.
+    pub fn expire_descriptor(&mut self, pid: i32, line: TimeLine) -> io::Result<bool> {
+        let (Some(copy), Some(next)) = (copy_descriptor(pid, self.call.int(0))?, self.next) else {
+            return Ok(false);
+        };
+        let file = copy.as_raw_fd();
+        let mut setting = [[0_u8; 16]; 2];
+        // SAFETY: the array has the size of a `struct itimerspec`.
+        unsafe { libc::syscall(libc::SYS_timerfd_gettime, file, setting.as_mut_ptr()) };
+        // The program has closed the timer, and has used its number for a new one or for another file.
+        if setting[1] == [0; 16] {
+            return Ok(false);
+        }
+        let unread: u64 = field(&read_proc(format!("/proc/self/fdinfo/{file}"))?, "ticks:").unwrap_or(0);
+        let now = line.now();
+        let expiries = (now - next).checked_div(self.interval).unwrap_or(0) + 1;
+        self.next = (self.interval > 0).then_some(next + expiries * self.interval);
+        self.real_expiry = self.next.map_or(i64::MAX, |next| next - line.lead);
+        setting[1] = Unit::Timespec.encode(self.next.map_or(0, |next| next - now));
+        let ticks = unread + expiries.cast_unsigned();
+        // SAFETY: both calls only read the value that their pointer refers to.
+        unsafe {
+            Errno::result(libc::syscall(libc::SYS_timerfd_settime, file, 0, setting.as_ptr(), 0))?;
+            Errno::result(libc::ioctl(file, SET_TICKS, &raw const ticks))?;
+        }
+        Ok(self.next.is_some())
     }
 
     /// Returns the call that sets the timer on `line`. `scratch` is the address of 32 free bytes.

@@ -1,17 +1,12 @@
-//! Handles the stops of the traced threads.
-//!
-//! A thread stops at the entry of a timed call, gets the timeout in real time, and stops again at the exit, where it
-//! gets its own registers back. After a signal, the kernel repeats the call, and the pacer gives it the rest of its
-//! time.
-//!
-//! To make a call of its own in a process, the pacer *borrows* a thread at the entry of any call. It replaces the call,
-//! and afterwards sets the thread back to the instruction of its own call.
-use super::calls::{self, Call, INSPECTIONS, OPENINGS, READINGS};
+//! Follows the traced processes and threads, and handles their stops. The module `interception` changes their calls.
+use super::calls::Call;
+use super::files::Delay;
 use super::helpers::Helpers;
 use super::line::{Past, TimeLine};
-use super::timers::{Key, Timer};
-use super::window::{Credit, TimerRole, Window, keeps_house};
-use super::{Answer, Conditions, Order, PaceOrder, PaceReport, files, redis, starts, waits};
+use super::proc_files::{OpenFile, ProcFile};
+use super::timers::{Key, Remainder, Timer};
+use super::window::{Credit, Window};
+use super::{Answer, Conditions, Order, PaceOrder, PaceReport, redis};
 use crate::clock::process::{ParameterWriter, TargetProcess};
 use crate::clock::regs::Regs;
 use crate::clock::skew_params::SkewParams;
@@ -23,7 +18,7 @@ use nix::unistd::Pid;
 use splitbrain_core::Name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 
 const OPTIONS: i32 = libc::PTRACE_O_TRACESECCOMP
     | libc::PTRACE_O_TRACESYSGOOD
@@ -36,23 +31,19 @@ const OPTIONS: i32 = libc::PTRACE_O_TRACESECCOMP
 const OBSERVER: [&[u8]; 2] = [b"helper", b"program-observer"];
 const GET_SYSCALL_INFO: libc::c_uint = 0x420e;
 /// Result with which the kernel repeats a call, unless a signal handler runs. The program then gets EINTR.
-const ERESTARTNOHAND: i64 = 514;
-/// Nanoseconds of a wait that counts as work.
-const MOMENT: i64 = 100_000;
-/// Bytes below the stack pointer that a function may use.
-const RED_ZONE: u64 = 128;
+pub(super) const ERESTARTNOHAND: i64 = 514;
 
 pub(super) struct Process {
     pub host: Name,
-    memory: File,
+    pub memory: File,
     /// `None` until the process has started a program.
     clocks: Option<(TargetProcess, ParameterWriter)>,
     pub timers: BTreeMap<Key, Timer>,
     /// Calls that a thread of the process must make for the pacer. The last one is next.
     pub injected_calls: Vec<InjectedCall>,
     /// Whether the process is a server of Redis or Valkey.
-    is_redis: bool,
-    is_observer: bool,
+    pub is_redis: bool,
+    pub is_observer: bool,
     /// Whether the process or an ancestor has given a socket a timeout.
     pub has_socket_timeouts: bool,
     pub processor_time: i64,
@@ -75,15 +66,21 @@ pub(super) struct Thread {
     /// The registers at the entry of the current call, if the pacer must see its exit.
     pub inside: Option<(Regs, Purpose)>,
     /// A wait that the kernel will repeat, with its deadline.
-    interrupted: Option<(Call, i64)>,
-    /// Descriptor of a file `stat` that the thread has just opened, and the number of calls that are still watched.
-    stat_file: Option<(i32, u8)>,
+    pub interrupted: Option<(Call, i64)>,
+    /// A wait on a socket that the kernel will repeat with its whole timeout.
+    pub resumed: Option<SocketWait>,
+    /// The signals that the thread itself blocks, while the pacer has borrowed it and blocks all.
+    pub own_mask: Option<u64>,
+    /// A file in `/proc` that the thread has just opened.
+    pub open_file: Option<OpenFile>,
+    /// `None` until the thread has slept, and so has got through its start.
+    pub delay: Option<Delay>,
     /// Number of calls that are still watched, because a server may select its clock in them.
-    first_calls: u16,
+    pub first_calls: u16,
     pub is_stopped: bool,
     /// `None` until the first wait, at which the thread has its name.
-    keeps_house: Option<bool>,
-    credit: Credit,
+    pub keeps_house: Option<bool>,
+    pub credit: Credit,
     pub socket_wait: Option<SocketWait>,
     /// How often the thread had run when `socket_wait` was read.
     pub runs: Option<u64>,
@@ -112,12 +109,15 @@ pub(super) struct SocketWait {
 #[derive(Clone, Copy)]
 pub(super) enum Purpose {
     Wait(Wait),
-    /// The call sets a timer. After `alarm`, the value is its result.
-    Timer(Option<i64>),
+    SocketWait(SocketWait),
+    /// The call sets or reads a timer, and may report the time that it had left.
+    Timer(Option<Remainder>),
+    /// The call stands for `alarm`, which has this result.
+    Alarm(i64),
     Reading,
     InspectingFile,
-    OpeningStat,
-    ReadingStat,
+    Opening(ProcFile),
+    ReadingFile(ProcFile),
     HidingFile,
     Borrowed(InjectedCall),
 }
@@ -127,8 +127,8 @@ pub(super) struct Tracer {
     pub line: TimeLine,
     /// Whether the waits that are due must go on, because other hosts may lack the line.
     pub is_holding: bool,
-    past: Past,
-    skews: BTreeMap<Name, SkewParams>,
+    pub past: Past,
+    pub skews: BTreeMap<Name, SkewParams>,
     pub conditions: Conditions,
     pub processes: BTreeMap<i32, Process>,
     pub threads: BTreeMap<i32, Thread>,
@@ -139,6 +139,8 @@ pub(super) struct Tracer {
     pub last_running: i32,
     /// Real time until which a thread may be in a wait that is too short to be followed.
     pub moment_end: i64,
+    /// The newest stamp of a file that a program has seen.
+    pub seen_stamp: i64,
     pub obstacle: Option<String>,
 }
 
@@ -150,11 +152,6 @@ fn status_field(tid: i32, name: &str) -> Option<String> {
 
 fn id_field(tid: i32, name: &str) -> Option<i32> {
     status_field(tid, name)?.parse().ok()
-}
-
-/// Returns the address of `bytes` free bytes below the stack.
-fn scratch(regs: &Regs, bytes: usize) -> u64 {
-    regs.stack_pointer().wrapping_sub(RED_ZONE + bytes as u64) & !15
 }
 
 fn is_entry_of_call(tid: i32) -> bool {
@@ -193,6 +190,7 @@ impl Tracer {
                 let own = self.skews.entry(host).or_default();
                 *own = own.with_skew(&skew, &self.line.readings());
                 self.write_clocks();
+                self.repeat_absolute_waits(host);
             }
             Order::Verify(host) => processes = self.read_clocks_back(host)?,
             Order::Pace(PaceOrder::Follow(line) | PaceOrder::Look(line)) => {
@@ -254,7 +252,7 @@ impl Tracer {
     }
 
     /// Returns the line and the skew of a host together.
-    fn parameters(&self, host: Name) -> SkewParams {
+    pub fn parameters(&self, host: Name) -> SkewParams {
         self.line
             .parameters(&self.skews.get(&host).copied().unwrap_or_default())
     }
@@ -283,7 +281,7 @@ impl Tracer {
         Ok(count)
     }
 
-    fn note_obstacle(&mut self, pid: i32, what: &str) {
+    pub fn note_obstacle(&mut self, pid: i32, what: &str) {
         let name = read_proc(format!("/proc/{pid}/comm")).unwrap_or_default();
         self.obstacle
             .get_or_insert_with(|| format!("the program {} {what}", name.trim()));
@@ -298,7 +296,10 @@ impl Tracer {
             probe: ThreadProbe::open(pid, tid),
             inside: None,
             interrupted: None,
-            stat_file: None,
+            resumed: None,
+            own_mask: None,
+            open_file: None,
+            delay: None,
             first_calls: 0,
             is_stopped: false,
             keeps_house: None,
@@ -436,12 +437,9 @@ impl Tracer {
             libc::PTRACE_EVENT_SECCOMP if thread.inside.is_none() => _ = self.enter(tid, true),
             libc::PTRACE_EVENT_EXEC => self.restart(tid, host),
             libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK | libc::PTRACE_EVENT_CLONE => self.add_child(tid, host),
-            libc::PTRACE_EVENT_STOP => _ = end_interruption(tid, socket_wait.filter(|wait| wait.is_due)),
+            libc::PTRACE_EVENT_STOP => thread.resumed = end_interruption(tid, socket_wait).or(thread.resumed),
             0 if signal != libc::SIGTRAP | 0x80 => {
-                let caught = || u64::from_str_radix(&status_field(tid, "SigCgt:")?, 16).ok();
-                if thread.interrupted.is_some() && caught().is_none_or(|all| all >> (signal - 1) & 1 == 1) {
-                    thread.interrupted = None;
-                }
+                thread.note_signal(tid, signal, socket_wait);
                 delivered = signal;
             }
             0 if thread.inside.is_some() => _ = self.leave(tid),
@@ -455,7 +453,9 @@ impl Tracer {
         };
         let is_watched = self.threads.get(&tid).is_some_and(|thread| {
             thread.inside.is_some()
-                || thread.stat_file.is_some()
+                || thread.resumed.is_some()
+                || thread.own_mask.is_some()
+                || thread.open_file.is_some()
                 || thread.first_calls > 0
                 || has_injected_calls(thread)
         });
@@ -470,196 +470,35 @@ impl Tracer {
             delivered,
         );
     }
-
-    /// Handles the entry of a call. `is_timed` says that the filter has stopped it.
-    fn enter(&mut self, tid: i32, is_timed: bool) -> Option<()> {
-        let thread = self.threads.get_mut(&tid)?;
-        let pid = thread.pid;
-        let regs = Regs::from_thread(tid).ok()?;
-        let line = self.line;
-        let Process {
-            memory,
-            timers,
-            injected_calls,
-            is_redis,
-            is_observer,
-            has_socket_timeouts,
-            ..
-        } = self.processes.get_mut(&pid)?;
-        let call = regs.system_call();
-        let free = scratch(&regs, 32);
-        let mut next_injected_call = || {
-            std::iter::from_fn(|| injected_calls.pop()).find_map(|injected_call| {
-                let call = match injected_call {
-                    InjectedCall::InstallFilter => filter_call(memory, &regs)?,
-                    InjectedCall::ForbidNewPrivileges => {
-                        Call::new(libc::SYS_prctl, &[libc::PR_SET_NO_NEW_PRIVS as u64, 1])
-                    }
-                    InjectedCall::Repeat(key) => timers.get_mut(&key)?.call_on(line, memory, free)?,
-                };
-                Some((call, Purpose::Borrowed(injected_call)))
-            })
-        };
-        let (changed, purpose) = if let Some(borrowed) = next_injected_call() {
-            borrowed
-        } else if !is_timed && thread.first_calls > 0 {
-            thread.first_calls = if redis::ends_start(&call) {
-                0
-            } else {
-                thread.first_calls - 1
-            };
-            (redis::without_cpu_info(call, memory)?, Purpose::HidingFile)
-        } else if !is_timed {
-            let (file, calls) = thread.stat_file.take()?;
-            let is_on_file = |number| call.number == number && call.int(0) == file;
-            if !is_on_file(libc::SYS_read) {
-                thread.stat_file = (calls > 0 && !is_on_file(libc::SYS_close)).then(|| (file, calls - 1));
-                return None;
-            }
-            (call, Purpose::ReadingStat)
-        } else if OPENINGS.iter().any(|opening| opening.0 == call.number) {
-            starts::opens_stat(&call, memory).then_some((call, Purpose::OpeningStat))?
-        } else if INSPECTIONS.iter().any(|inspection| inspection.0 == call.number) {
-            (line != TimeLine::default()).then_some((call, Purpose::InspectingFile))?
-        } else if call.number == libc::SYS_setsockopt {
-            *has_socket_timeouts = true;
-            return None;
-        } else if READINGS.contains(&call.number) {
-            (call, Purpose::Reading)
-        } else if call.timeout().is_some() {
-            let repeated = thread.interrupted.take().filter(|(before, _)| *before == call);
-            let now = line.now();
-            let deadline = match repeated {
-                Some((_, deadline)) => deadline,
-                None => waits::deadline(&call, memory, now)?,
-            };
-            if repeated.is_none() && call.is_relative() && deadline - now <= MOMENT {
-                // The runtime of Go sleeps like this all the time, and the stop at the exit would cost more.
-                self.moment_end = deadline - line.lead + MOMENT;
-                return None;
-            }
-            let name = || read_proc(format!("/proc/{pid}/task/{tid}/comm")).unwrap_or_default();
-            let servers = &self.conditions.servers;
-            let timer_role = match servers.contains(&thread.host) {
-                _ if *thread.keeps_house.get_or_insert_with(|| keeps_house(&name())) => TimerRole::Housekeeping,
-                // Redis ends a key when it is read. Only its replication and its cluster rest on its timer.
-                true if *is_redis && servers.len() == 1 => TimerRole::Housekeeping,
-                true => TimerRole::Server,
-                false if *is_observer => TimerRole::Server,
-                false => TimerRole::Tested,
-            };
-            let wait = Wait {
-                begin: now,
-                deadline,
-                window: Window::of(
-                    now,
-                    deadline,
-                    timer_role,
-                    self.conditions.slack.0.cast_signed(),
-                    thread.credit,
-                ),
-                lead: line.lead,
-                is_due: false,
-            };
-            let changed = match repeated.is_none() && call.is_relative() {
-                true => call,
-                false => waits::until(call, deadline - line.lead, memory, free)?,
-            };
-            (changed, Purpose::Wait(wait))
-        } else {
-            let mut timer = match Timer::of(call, pid, memory, line) {
-                Ok(timer) => timer?,
-                Err(why) => {
-                    self.note_obstacle(pid, &why);
-                    return None;
-                }
-            };
-            let changed = timer.call_on(line, memory, free)?;
-            let old = timers.insert(timer.key(), timer);
-            let result = (changed.number != call.number).then(|| old.map_or(0, |old| old.seconds_left(line)));
-            (changed, Purpose::Timer(result))
-        };
-        if changed != call {
-            regs.replace_system_call(tid, changed).ok()?;
-        }
-        thread.inside = Some((regs, purpose));
-        Some(())
-    }
-
-    /// Handles the exit of a call that `enter` has changed.
-    fn leave(&mut self, tid: i32) -> Option<()> {
-        let thread = self.threads.get_mut(&tid)?;
-        let (own, purpose) = thread.inside.take()?;
-        let pid = thread.pid;
-        let call = own.system_call();
-        let skew = self.skews.get(&thread.host).copied().unwrap_or_default();
-        let process = self.processes.get_mut(&pid)?;
-        let result = Regs::from_thread(tid).ok()?.return_value().cast_signed();
-        let result = match purpose {
-            Purpose::Wait(Wait {
-                begin,
-                deadline,
-                is_due,
-                ..
-            }) => {
-                let now = self.line.now();
-                thread.credit.settle(now - begin, now.saturating_sub(deadline).max(0));
-                let was_interrupted = result == -i64::from(libc::EINTR) || matches!(-result, ERESTARTNOHAND | 516);
-                let timeout = (was_interrupted && is_due).then(|| waits::time_out(&call, &process.memory));
-                let timeout = timeout.flatten();
-                let goes_on = was_interrupted && timeout.is_none();
-                waits::report_remainder(&call, deadline.saturating_sub(now), goes_on, &process.memory);
-                thread.interrupted = (goes_on || result == -512).then_some((call, deadline));
-                timeout.unwrap_or(if goes_on { -ERESTARTNOHAND } else { result })
-            }
-            Purpose::Timer(replaced) => replaced.unwrap_or(result),
-            Purpose::Reading => waits::correct_reading(&call, result, &process.memory, &self.line.parameters(&skew)),
-            Purpose::OpeningStat => {
-                thread.stat_file = (result >= 0).then_some((result as i32, starts::CALLS_UNTIL_READ));
-                result
-            }
-            Purpose::ReadingStat => starts::correct(&call, result, &self.past, &process.memory).unwrap_or(result),
-            Purpose::InspectingFile if result == 0 => return files::correct(&call, &self.past, &process.memory),
-            Purpose::InspectingFile | Purpose::HidingFile => result,
-            Purpose::Borrowed(injected_call) => {
-                match injected_call {
-                    InjectedCall::InstallFilter if result == -i64::from(libc::EACCES) => {
-                        process
-                            .injected_calls
-                            .extend([InjectedCall::InstallFilter, InjectedCall::ForbidNewPrivileges]);
-                    }
-                    InjectedCall::InstallFilter | InjectedCall::ForbidNewPrivileges if result < 0 => {
-                        process.injected_calls.clear();
-                        let error = Errno::from_raw(-result as i32);
-                        self.obstacle
-                            .get_or_insert(format!("the kernel refuses a seccomp filter: {error}"));
-                    }
-                    _ => {}
-                }
-                return own.before_system_call().write_to_thread(tid).ok();
-            }
-        };
-        own.with_result(result).write_to_thread(tid).ok()
-    }
 }
 
-/// Writes the filter below the stack. Returns the call that installs it.
-fn filter_call(memory: &File, regs: &Regs) -> Option<Call> {
-    let steps = calls::filter();
-    let address = scratch(regs, 16 + steps.len());
-    let header = [steps.len() as u64 / 8, address + 16].map(u64::to_ne_bytes);
-    memory.write_all_at(&[header.concat(), steps].concat(), address).ok()?;
-    let mode = u64::from(libc::SECCOMP_SET_MODE_FILTER);
-    Some(Call::new(libc::SYS_seccomp, &[mode, 0, address]))
-}
-
-/// Handles a call that a stop has ended with EINTR. The kernel repeats it, unless it is a wait that is `due`.
-fn end_interruption(tid: i32, due: Option<SocketWait>) -> Result<(), Errno> {
-    let regs = Regs::from_thread(tid)?;
-    let result = match due {
-        Some(wait) if regs.return_value().cast_signed() == -i64::from(libc::EINTR) => wait.error.into(),
+/// Lets the kernel repeat a call that a stop has ended with EINTR, unless it is a `wait` that is due. Returns the wait
+/// if it goes on.
+fn end_interruption(tid: i32, wait: Option<SocketWait>) -> Option<SocketWait> {
+    let regs = Regs::from_thread(tid).ok()?;
+    let result = match wait {
+        Some(wait) if wait.is_due && regs.return_value().cast_signed() == -i64::from(libc::EINTR) => wait.error.into(),
         _ if regs.has_failed_with(libc::EINTR) => ERESTARTNOHAND,
-        _ => return Ok(()),
+        _ => return None,
     };
-    regs.with_result(-result).write_to_thread(tid)
+    regs.with_result(-result).write_to_thread(tid).ok()?;
+    wait.filter(|wait| !wait.is_due)
+}
+
+impl Thread {
+    /// Notes that the thread gets `signal`. The kernel drops a signal that nobody handles, but not that of a traced
+    /// thread (ptrace(2), BUGS). Such a signal must not end a call.
+    fn note_signal(&mut self, tid: i32, signal: i32, wait: Option<SocketWait>) {
+        let has_failed = || Regs::from_thread(tid).is_ok_and(|regs| regs.has_failed_with(libc::EINTR));
+        if self.interrupted.is_none() && self.resumed.is_none() && !has_failed() {
+            return;
+        }
+        let caught = status_field(tid, "SigCgt:").and_then(|all| u64::from_str_radix(&all, 16).ok());
+        if caught.is_none_or(|all| all >> (signal - 1) & 1 == 1) {
+            self.interrupted = None;
+            self.resumed = None;
+        } else {
+            self.resumed = end_interruption(tid, wait).or(self.resumed);
+        }
+    }
 }

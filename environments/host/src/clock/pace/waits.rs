@@ -3,7 +3,7 @@
 //! The program's own timeout may be shared or constant, so the call gets a copy below the stack.
 use super::calls::{Call, Origin, Timeout, Unit, is_paced};
 use super::line::{offset_of, real_now};
-use crate::clock::skew_params::{ALL, SkewParams};
+use crate::clock::skew_params::SkewParams;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -43,7 +43,7 @@ impl Unit {
 }
 
 /// Returns the time of the monotonic clock at which `call` ends if it begins `now`. `None` if the call needs no change.
-pub(super) fn deadline(call: &Call, memory: &File, now: i64) -> Option<i64> {
+pub(super) fn deadline(call: &Call, memory: &File, now: i64, skew: &SkewParams) -> Option<i64> {
     let Timeout { position, unit, origin } = call.timeout()?;
     let time = match unit {
         Unit::Millis => i64::from(call.int(position)) * MILLI,
@@ -51,8 +51,19 @@ pub(super) fn deadline(call: &Call, memory: &File, now: i64) -> Option<i64> {
     };
     (time > 0).then(|| match origin {
         Origin::Now => now.saturating_add(time),
-        Origin::Clock(clock) => time - offset_of(clock),
+        Origin::Clock(clock) => moment_of(time, clock, now, skew),
     })
+}
+
+/// Returns the time of the monotonic clock without a skew at which `clock` will show `time`.
+pub(super) fn moment_of(time: i64, clock: libc::clockid_t, now: i64, skew: &SkewParams) -> i64 {
+    let offset = offset_of(clock);
+    let own = skew.of_clock(clock);
+    let wait = time.saturating_sub(own.skewed_time(now + offset));
+    match own.has_drift() {
+        true => now.saturating_add((wait as f64 / own.rate()).ceil() as i64),
+        false => now.saturating_add(wait),
+    }
 }
 
 /// Returns the call that ends at the real time `end`. `scratch` is the address of 16 free bytes.
@@ -110,23 +121,15 @@ pub(super) fn correct_reading(call: &Call, result: i64, memory: &File, parameter
     let (clock, address, unit) = match call.number {
         libc::SYS_clock_gettime => (call.int(0), call.arguments[1], Some(Unit::Timespec)),
         libc::SYS_gettimeofday => (libc::CLOCK_REALTIME, call.arguments[0], Some(Unit::Timeval)),
+        libc::SYS_sysinfo => (libc::CLOCK_BOOTTIME, call.arguments[0], None),
         libc::SYS_times => (libc::CLOCK_MONOTONIC, 0, None),
         _ => (libc::CLOCK_REALTIME, call.arguments[0], None),
     };
     if result < 0 || !is_paced(clock) {
         return result;
     }
-    let precise = match clock {
-        libc::CLOCK_REALTIME_COARSE => libc::CLOCK_REALTIME,
-        libc::CLOCK_MONOTONIC_COARSE => libc::CLOCK_MONOTONIC,
-        other => other,
-    };
-    let index = ALL
-        .iter()
-        .position(|clock| clock.id == precise)
-        .expect("the clock is paced");
     let real = crate::clock::skew_params::read(clock);
-    let time = parameters.0[index].skewed_time(real);
+    let time = parameters.of_clock(clock).skewed_time(real);
     if call.number == libc::SYS_times {
         // The result counts hundredths of a second from an arbitrary origin.
         return result + (time - real) / (SECOND / 100);
@@ -136,5 +139,9 @@ pub(super) fn correct_reading(call: &Call, result: i64, memory: &File, parameter
         Some(unit) => memory.write_all_at(&unit.encode(time), address),
         None => memory.write_all_at(&(time / SECOND).to_ne_bytes(), address),
     };
-    unit.map_or(time / SECOND, |_| result)
+    match call.number {
+        #[cfg(target_arch = "x86_64")]
+        libc::SYS_time => time / SECOND,
+        _ => result,
+    }
 }

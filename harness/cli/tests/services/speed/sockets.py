@@ -30,15 +30,25 @@ def report(name, began):
 
 
 def until_error(name, connection, pause):
-    """Talks until the connection fails, and reports the time since the last answer."""
+    """Talks until a timeout, and reports the time since the last answer."""
     heard = time.monotonic()
-    with contextlib.suppress(OSError):
+    with contextlib.suppress(TimeoutError, BlockingIOError):
         while True:
             time.sleep(pause or 0)
             connection.send(b"ab" if pause else b"")
             connection.recv(2)
             heard = time.monotonic()
     report(name, heard)
+
+
+def attempt():
+    """Connects during the cut, with one repetition of the first segment."""
+    time.sleep(40)
+    began = time.monotonic()
+    with socket.socket() as connection, contextlib.suppress(TimeoutError):
+        connection.setsockopt(TCP, socket.TCP_SYNCNT, 1)
+        connection.connect(("s1", PORT))
+    report("connect", began)
 
 
 def without_timeout(connection):
@@ -65,4 +75,5 @@ for arguments in [
     ("keepalive", connect((socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1), *keepalive), None),
 ]:
     threading.Thread(target=until_error, args=arguments).start()
+threading.Thread(target=attempt).start()
 without_timeout(connect())

@@ -1,0 +1,340 @@
+//! Changes the calls of the traced threads that depend on the time.
+//!
+//! A thread stops at the entry of a timed call, gets the timeout in real time, and stops again at the exit, where it
+//! gets its own registers back. After a signal, the kernel repeats the call, and the pacer gives it the rest of its
+//! time.
+//!
+//! To make a call of its own in a process, the pacer *borrows* a thread at the entry of any call. It replaces the call,
+//! and afterwards sets the thread back to the instruction of its own call. The thread gets no signal until it has
+//! entered this call again, because a signal must end a call that blocks.
+use super::calls::{self, Call, INSPECTIONS, OPENINGS, READINGS};
+use super::files;
+use super::line::TimeLine;
+use super::proc_files::{OpenFile, ProcFile, Use};
+use super::timers::{self, Timer};
+use super::tracer::{ERESTARTNOHAND, InjectedCall, Purpose, Thread, Tracer, Wait};
+use super::window::{TimerRole, Window, keeps_house};
+use super::{blocked, redis, waits};
+use crate::clock::regs::Regs;
+use crate::clock::skew_params;
+use crate::linux::tree::read_proc;
+use nix::errno::Errno;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
+/// Nanoseconds of a wait that counts as work.
+const MOMENT: i64 = 100_000;
+/// Nanoseconds of a wait after which a thread has got through its start.
+const SLEEP: i64 = 10_000_000;
+/// Bytes below the stack pointer that a function may use.
+const RED_ZONE: u64 = 128;
+/// Results with which the kernel repeats a call: also after a handler with `SA_RESTART`, and with its remaining time.
+const ERESTARTSYS: i64 = 512;
+const ERESTART_RESTARTBLOCK: i64 = 516;
+const GET_SIGNAL_MASK: libc::c_uint = 0x420a;
+const SET_SIGNAL_MASK: libc::c_uint = 0x420b;
+const UNREAD_UPTIME: &str = "reads /proc/uptime in a way that cannot follow a jump";
+
+/// The call that a thread makes in place of its own, and why.
+type Replacement = (Call, Purpose);
+
+/// Returns the address of `bytes` free bytes below the stack.
+fn scratch(regs: &Regs, bytes: usize) -> u64 {
+    regs.stack_pointer().wrapping_sub(RED_ZONE + bytes as u64) & !15
+}
+
+/// Writes the filter below the stack. Returns the call that installs it.
+fn filter_call(memory: &File, regs: &Regs) -> Option<Call> {
+    let steps = calls::filter();
+    let address = scratch(regs, 16 + steps.len());
+    let header = [steps.len() as u64 / 8, address + 16].map(u64::to_ne_bytes);
+    memory.write_all_at(&[header.concat(), steps].concat(), address).ok()?;
+    let mode = u64::from(libc::SECCOMP_SET_MODE_FILTER);
+    Some(Call::new(libc::SYS_seccomp, &[mode, 0, address]))
+}
+
+/// Lets a thread block the signals in `mask`. Returns those that it blocked before.
+fn replace_mask(tid: i32, mask: u64) -> u64 {
+    let mut old = 0_u64;
+    // SAFETY: each request uses the eight bytes that its third argument names. It fails only for a dead thread.
+    unsafe {
+        libc::ptrace(GET_SIGNAL_MASK, tid, 8_usize, &raw mut old);
+        libc::ptrace(SET_SIGNAL_MASK, tid, 8_usize, &raw const mask);
+    }
+    old
+}
+
+impl Thread {
+    /// Notes the end of `wait`, which `call` has made. Returns the result for the program.
+    fn end_wait(&mut self, call: Call, wait: Wait, result: i64, now: i64, memory: &File) -> i64 {
+        let Wait { begin, deadline, .. } = wait;
+        self.credit.settle(now - begin, now.saturating_sub(deadline).max(0));
+        if now - begin >= SLEEP {
+            self.delay.get_or_insert_default();
+        }
+        let was_interrupted =
+            result == -i64::from(libc::EINTR) || matches!(-result, ERESTARTNOHAND | ERESTART_RESTARTBLOCK);
+        let timeout = if was_interrupted && wait.is_due {
+            waits::time_out(&call, memory)
+        } else {
+            None
+        };
+        let goes_on = was_interrupted && timeout.is_none();
+        waits::report_remainder(&call, deadline.saturating_sub(now), goes_on, memory);
+        self.interrupted = (goes_on || result == -ERESTARTSYS).then_some((call, deadline));
+        timeout.unwrap_or(if goes_on { -ERESTARTNOHAND } else { result })
+    }
+}
+
+impl Tracer {
+    /// Handles the entry of a call. `is_timed` says that the filter has stopped it.
+    pub(super) fn enter(&mut self, tid: i32, is_timed: bool) -> Option<()> {
+        let regs = Regs::from_thread(tid).ok()?;
+        let (changed, purpose) = match self.borrow_thread(tid, &regs) {
+            Some(borrowed) => borrowed,
+            None if is_timed => self.enter_timed(tid, &regs)?,
+            None => self.enter_watched(tid, regs.system_call())?,
+        };
+        if changed != regs.system_call() {
+            regs.replace_system_call(tid, changed).ok()?;
+        }
+        self.threads.get_mut(&tid)?.inside = Some((regs, purpose));
+        Some(())
+    }
+
+    /// Returns the next call that the pacer needs of the process. Without one, the thread gets its signals back.
+    fn borrow_thread(&mut self, tid: i32, regs: &Regs) -> Option<Replacement> {
+        let thread = self.threads.get_mut(&tid)?;
+        let process = self.processes.get_mut(&thread.pid)?;
+        let borrowed = std::iter::from_fn(|| process.injected_calls.pop()).find_map(|injected_call| {
+            let call = match injected_call {
+                InjectedCall::InstallFilter => filter_call(&process.memory, regs)?,
+                InjectedCall::ForbidNewPrivileges => Call::new(libc::SYS_prctl, &[libc::PR_SET_NO_NEW_PRIVS as u64, 1]),
+                InjectedCall::Repeat(key) => {
+                    process
+                        .timers
+                        .get_mut(&key)?
+                        .call_on(self.line, &process.memory, scratch(regs, 32))?
+                }
+            };
+            Some((call, Purpose::Borrowed(injected_call)))
+        });
+        if borrowed.is_some() {
+            thread.own_mask.get_or_insert_with(|| replace_mask(tid, u64::MAX));
+        } else if let Some(own) = thread.own_mask.take() {
+            replace_mask(tid, own);
+        }
+        borrowed
+    }
+
+    /// Handles a call that has stopped only because the pacer watches all calls of the thread.
+    fn enter_watched(&mut self, tid: i32, call: Call) -> Option<Replacement> {
+        let thread = self.threads.get_mut(&tid)?;
+        let pid = thread.pid;
+        if let Some(wait) = thread.resumed.take() {
+            return blocked::is_on_socket(call.number).then_some((call, Purpose::SocketWait(wait)));
+        }
+        if thread.first_calls > 0 {
+            thread.first_calls = if redis::ends_start(&call) {
+                0
+            } else {
+                thread.first_calls - 1
+            };
+            if let Some(hidden) = redis::without_cpu_info(call, &self.processes.get(&pid)?.memory) {
+                return Some((hidden, Purpose::HidingFile));
+            }
+        }
+        let open = thread.open_file.as_mut()?;
+        match open.follow(&call) {
+            Use::Reads => return Some((call, Purpose::ReadingFile(open.file))),
+            Use::None => {}
+            Use::Ended => thread.open_file = None,
+            Use::Escaped => {
+                thread.open_file = None;
+                self.note_obstacle(pid, UNREAD_UPTIME);
+            }
+        }
+        None
+    }
+
+    fn enter_timed(&mut self, tid: i32, regs: &Regs) -> Option<Replacement> {
+        let call = regs.system_call();
+        let process = self.processes.get_mut(&self.threads.get(&tid)?.pid)?;
+        if call.timeout().is_some() {
+            self.enter_wait(tid, regs)
+        } else if OPENINGS.iter().any(|opening| opening.0 == call.number) {
+            Some((call, Purpose::Opening(ProcFile::opened_by(&call, &process.memory)?)))
+        } else if INSPECTIONS.iter().any(|inspection| inspection.0 == call.number) {
+            self.enter_inspection(tid, call)
+        } else if call.number == libc::SYS_setsockopt {
+            process.has_socket_timeouts = true;
+            None
+        } else if READINGS.contains(&call.number) {
+            Some((call, Purpose::Reading))
+        } else if let Some(key) = timers::read_by(&call) {
+            let remainder = process.timers.get_mut(&key)?.remainder(call.arguments[1], self.line);
+            Some((call, Purpose::Timer(remainder)))
+        } else {
+            self.enter_timer(tid, regs)
+        }
+    }
+
+    fn enter_inspection(&mut self, tid: i32, call: Call) -> Option<Replacement> {
+        let thread = self.threads.get_mut(&tid)?;
+        let pid = thread.pid;
+        let slack = self.conditions.slack.0.cast_signed();
+        if thread
+            .delay
+            .as_mut()
+            .is_some_and(|delay| delay.is_too_long(self.line.now(), slack))
+        {
+            self.note_obstacle(pid, "looks at so many files that the tracer slows its work down");
+        }
+        if self.line != TimeLine::default() {
+            return Some((call, Purpose::InspectingFile));
+        }
+        // No time needs a correction before the first jump, so the call runs unwatched.
+        self.seen_stamp = skew_params::read(libc::CLOCK_REALTIME);
+        None
+    }
+
+    fn enter_wait(&mut self, tid: i32, regs: &Regs) -> Option<Replacement> {
+        let call = regs.system_call();
+        let line = self.line;
+        let now = line.now();
+        let thread = self.threads.get_mut(&tid)?;
+        let pid = thread.pid;
+        let process = self.processes.get(&pid)?;
+        let skew = self.skews.get(&thread.host).copied().unwrap_or_default();
+        // An absolute time has not changed, but its clock may have.
+        let repeated = thread
+            .interrupted
+            .take()
+            .filter(|(before, _)| *before == call && call.is_relative());
+        let deadline = match repeated {
+            Some((_, deadline)) => deadline,
+            None => waits::deadline(&call, &process.memory, now, &skew)?,
+        };
+        let is_unchanged = repeated.is_none() && call.is_relative();
+        if is_unchanged && deadline - now <= MOMENT {
+            // The runtime of Go sleeps like this all the time, and the stop at the exit would cost more.
+            self.moment_end = deadline - line.lead + MOMENT;
+            return None;
+        }
+        let name = || read_proc(format!("/proc/{pid}/task/{tid}/comm")).unwrap_or_default();
+        let servers = &self.conditions.servers;
+        let timer_role = match servers.contains(&thread.host) {
+            _ if *thread.keeps_house.get_or_insert_with(|| keeps_house(&name())) => TimerRole::Housekeeping,
+            // Redis ends a key when it is read. Only its replication and its cluster rest on its timer.
+            true if process.is_redis && servers.len() == 1 => TimerRole::Housekeeping,
+            true => TimerRole::Server,
+            false if process.is_observer => TimerRole::Server,
+            false => TimerRole::Tested,
+        };
+        let slack = self.conditions.slack.0.cast_signed();
+        let wait = Wait {
+            begin: now,
+            deadline,
+            window: Window::of(now, deadline, timer_role, slack, thread.credit),
+            lead: line.lead,
+            is_due: false,
+        };
+        let changed = match is_unchanged {
+            true => call,
+            false => waits::until(call, deadline - line.lead, &process.memory, scratch(regs, 32))?,
+        };
+        Some((changed, Purpose::Wait(wait)))
+    }
+
+    /// Handles a call that sets a timer.
+    fn enter_timer(&mut self, tid: i32, regs: &Regs) -> Option<Replacement> {
+        let call = regs.system_call();
+        let line = self.line;
+        let pid = self.threads.get(&tid)?.pid;
+        let process = self.processes.get_mut(&pid)?;
+        let skew = self.skews.get(&process.host).copied().unwrap_or_default();
+        let mut timer = match Timer::of(call, pid, &process.memory, line, &skew) {
+            Ok(timer) => timer?,
+            Err(why) => {
+                self.note_obstacle(pid, &why);
+                return None;
+            }
+        };
+        let address = timer.address_of_old_value();
+        let changed = timer.call_on(line, &process.memory, scratch(regs, 32))?;
+        let old = process.timers.insert(timer.key(), timer);
+        let remainder = old.and_then(|mut old| old.remainder(address, line));
+        let purpose = match changed.number == call.number {
+            true => Purpose::Timer(remainder),
+            false => Purpose::Alarm(remainder.map_or(0, |remainder| remainder.seconds())),
+        };
+        Some((changed, purpose))
+    }
+
+    /// Handles the exit of a call that `enter` has changed.
+    pub(super) fn leave(&mut self, tid: i32) -> Option<()> {
+        let parameters = self.parameters(self.threads.get(&tid)?.host);
+        let thread = self.threads.get_mut(&tid)?;
+        let (own, purpose) = thread.inside.take()?;
+        let pid = thread.pid;
+        let call = own.system_call();
+        let memory = &self.processes.get(&pid)?.memory;
+        let result = Regs::from_thread(tid).ok()?.return_value().cast_signed();
+        let result = match purpose {
+            Purpose::Wait(wait) => thread.end_wait(call, wait, result, self.line.now(), memory),
+            Purpose::SocketWait(_) if result != -i64::from(libc::EINTR) => result,
+            Purpose::SocketWait(wait) if wait.is_due => -i64::from(wait.error),
+            Purpose::SocketWait(wait) => {
+                thread.resumed = Some(wait);
+                -ERESTARTNOHAND
+            }
+            Purpose::Timer(Some(remainder)) if result == 0 => {
+                remainder.report(memory);
+                result
+            }
+            Purpose::Alarm(seconds) => seconds,
+            Purpose::Reading => waits::correct_reading(&call, result, memory, &parameters),
+            Purpose::Opening(file) if result >= 0 => {
+                thread.open_file = Some(OpenFile::new(file, result as i32));
+                result
+            }
+            Purpose::ReadingFile(file) if result > 0 => {
+                let corrected = file.correct(&call, result, &self.past, memory);
+                if corrected.is_none() && file == ProcFile::Uptime {
+                    self.note_obstacle(pid, UNREAD_UPTIME);
+                }
+                corrected.unwrap_or(result)
+            }
+            Purpose::InspectingFile if result == 0 => {
+                self.seen_stamp = self.seen_stamp.max(files::correct(&call, &self.past, memory)?);
+                return Some(());
+            }
+            Purpose::Borrowed(injected_call) => {
+                self.note_result(pid, injected_call, result);
+                return own.before_system_call().write_to_thread(tid).ok();
+            }
+            _ => result,
+        };
+        own.with_result(result).write_to_thread(tid).ok()
+    }
+
+    fn note_result(&mut self, pid: i32, injected_call: InjectedCall, result: i64) {
+        let Some(process) = self.processes.get_mut(&pid) else {
+            return;
+        };
+        match injected_call {
+            InjectedCall::InstallFilter if result == -i64::from(libc::EACCES) => {
+                process
+                    .injected_calls
+                    .extend([InjectedCall::InstallFilter, InjectedCall::ForbidNewPrivileges]);
+            }
+            InjectedCall::InstallFilter | InjectedCall::ForbidNewPrivileges if result < 0 => {
+                process.injected_calls.clear();
+                let error = Errno::from_raw(-result as i32);
+                self.obstacle
+                    .get_or_insert(format!("the kernel refuses a seccomp filter: {error}"));
+            }
+            _ => {}
+        }
+    }
+}
