@@ -39,6 +39,8 @@ struct Crash {
     at: Position,
     /// The exit status and the last log lines.
     how: String,
+    /// The line that names the error.
+    error: Option<Box<str>>,
     /// Whether the status was 0.
     is_success: bool,
     /// Whether the restart that healed a clock fault can have caused it.
@@ -63,6 +65,7 @@ impl Checker for Restart {
             ref how,
             crash: true,
             success,
+            ref error,
         } = event.body
             && !state.expected_exits.contains(host)
             && !state.step_downs.is_exit_a_step_down
@@ -73,6 +76,7 @@ impl Checker for Restart {
             self.crashes.entry(host).or_default().push(Crash {
                 at: event.position(),
                 how: how.clone(),
+                error: error.clone(),
                 is_success: success,
                 follows_healing: healing.any(|(hosts, until)| !hosts.contains(&host) && event.time <= *until),
             });
@@ -107,19 +111,6 @@ impl Checker for Restart {
     }
 }
 
-/// Returns the part of the text of an `exited` event that most probably names the error. The text ends with the last
-/// lines of the log.
-fn last_error(how: &str) -> &str {
-    let names_error = |line: &&str| {
-        let line = line.to_lowercase();
-        ["error", "exception", "panic", "fatal"]
-            .iter()
-            .any(|word| line.contains(word))
-    };
-    let mut lines = how.rsplit(" | ");
-    lines.clone().find(names_error).or(lines.next()).unwrap_or(how)
-}
-
 fn describe(host: Name, crashes: &[Crash], state: &State) -> Anomaly {
     let first = &crashes[0];
     let last = &crashes[crashes.len() - 1];
@@ -149,7 +140,7 @@ fn describe(host: Name, crashes: &[Crash], state: &State) -> Anomaly {
     let is_program = state.header.plan.subject() == Subject::ObservedProgram;
     match is_program && is_fault_free && first.is_success {
         true => title = format!("{host} exited with 0: if the program is meant to end, set shape = \"once\""),
-        false => title += &format!(": {:.160}", last_error(&last.how)),
+        false => title += &format!(": {:.160}", last.error.as_deref().unwrap_or(&last.how)),
     }
     if last.how != first.how {
         story.push(format!(

@@ -18,7 +18,7 @@ use crate::state::State;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::deploy::{Observe, SignalKey};
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::machines::{LINES_DROPPED_LINE, UNREACHABLE};
+use splitbrain_core::machines::LINES_DROPPED_LINE;
 use splitbrain_core::{Body, Event, Name, Verdict};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,7 +98,11 @@ impl Signals {
                 format!("the plan has no pattern deposed{lines}")
             }
         };
-        Some(format!("two replicas seemed to lead at once, but {cause}"))
+        let proof = match state.sources.work {
+            None => "; a pattern for work could prove it",
+            Some(_) => "",
+        };
+        Some(format!("two replicas seemed to lead at once, but {cause}{proof}"))
     }
 }
 
@@ -165,7 +169,7 @@ impl Checker for Signals {
             return Verdict::unknown(CHECKER.name, why);
         }
         if let Some(problem) = self.problem(observe, state) {
-            if let Some((_, causes)) = state.abort_reason.as_ref().and_then(|why| why.split_once(UNREACHABLE)) {
+            if let Some(causes) = &state.unreachable {
                 return Verdict::unknown(CHECKER.name, format!("{causes}, and {problem}"));
             }
             let remedy = "correct the table observe; the folder logs of the run has the whole output";

@@ -198,7 +198,7 @@ impl Log {
 
     /// Returns the last three lines of the log, each cut to 300 characters. Output before byte offset `from` is
     /// ignored. Stack traces are skipped. Returns `None` if there are no lines or the log cannot be read.
-    pub fn tail(&self, from: u64) -> Option<String> {
+    pub fn tail(&self, from: u64) -> Option<Tail> {
         let file = &self.flushed().raw;
         tail(&file.path, file.length.saturating_sub(file.total - from))
     }
@@ -391,7 +391,30 @@ pub fn read_recorded_calls(run_dir: &Path, hosts: &[Name]) -> Vec<RecordedCall> 
     calls
 }
 
-fn tail(path: &Path, from: u64) -> Option<String> {
+/// The last lines of a log. It has at least one.
+#[derive(Debug)]
+pub struct Tail(Vec<String>);
+
+impl Tail {
+    /// Returns the line that most probably names an error.
+    pub fn error(&self) -> &str {
+        let names_error = |line: &&String| {
+            let line = line.to_lowercase();
+            ["error", "exception", "panic", "fatal"]
+                .iter()
+                .any(|word| line.contains(word))
+        };
+        self.0.iter().rfind(names_error).unwrap_or(&self.0[self.0.len() - 1])
+    }
+}
+
+impl std::fmt::Display for Tail {
+    fn fmt(&self, f: &mut std::fmt::Formatter) -> std::fmt::Result {
+        f.write_str(&self.0.join(" | "))
+    }
+}
+
+fn tail(path: &Path, from: u64) -> Option<Tail> {
     const LONGEST: u64 = 64 * 1024;
     let mut file = File::open(path).ok()?;
     let length = file.metadata().ok()?.len();
@@ -415,7 +438,7 @@ fn follows_error(line: &str) -> bool {
     STARTS.iter().any(|start| line.starts_with(start))
 }
 
-fn last_words(text: &str) -> Option<String> {
+fn last_words(text: &str) -> Option<Tail> {
     let lines = text.lines().take_while(|line| !line.starts_with("goroutine "));
     let lines = lines.filter(|line| !line.starts_with('\t') && !line.trim().is_empty());
     let mut lines: Vec<_> = lines.filter(|line| !line.starts_with(RECORDED_LINE)).collect();
@@ -429,7 +452,7 @@ fn last_words(text: &str) -> Option<String> {
     }
     let lines = lines.iter().filter(|line| line.contains(char::is_alphanumeric));
     let lines: Vec<String> = lines.map(|line| line.trim().chars().take(300).collect()).collect();
-    (!lines.is_empty()).then(|| lines[lines.len().saturating_sub(3)..].join(" | "))
+    (!lines.is_empty()).then(|| Tail(lines[lines.len().saturating_sub(3)..].to_vec()))
 }
 
 /// Creates a directory and its missing parents.
@@ -448,8 +471,19 @@ mod tests {
         let node = "  throw er;\n  ^\n\nerror: terminating connection\n    at parse (parser.js:1)\n\
                     Emitted 'error' event on Client instance at:\n    at emit (client.js:2) {\n  severity: 'FATAL',\n  \
                     client: {\n    port: 5432\n  }\n}\n\nNode.js v20.20.2\n";
-        assert_eq!(last_words(node).unwrap(), "throw er; | error: terminating connection");
-        assert_eq!(last_words("Caused by:\n  no space").unwrap(), "Caused by: | no space");
+        assert_eq!(
+            last_words(node).unwrap().to_string(),
+            "throw er; | error: terminating connection"
+        );
+        assert_eq!(
+            last_words("Caused by:\n  no space").unwrap().to_string(),
+            "Caused by: | no space"
+        );
+        assert_eq!(
+            last_words("start\nKeyError: a | b\nbye").unwrap().error(),
+            "KeyError: a | b"
+        );
+        assert_eq!(last_words("start\nbye").unwrap().error(), "bye");
     }
 
     #[test]
@@ -510,7 +544,10 @@ mod tests {
         let log = logs.get_or_create("a").unwrap();
         let output: String = (0..700_000).map(|n| format!("{n}\n")).collect();
         log.writer().unwrap().write_all(output.as_bytes()).unwrap();
-        assert_eq!(log.tail(log.total_bytes_logged() - 14).unwrap(), "699998 | 699999");
+        assert_eq!(
+            log.tail(log.total_bytes_logged() - 14).unwrap().to_string(),
+            "699998 | 699999"
+        );
         let stored = fs::read_to_string(dir.path().join("logs/a.log")).unwrap();
         let (head, rest) = stored.split_once("\n[splitbrain: ").unwrap();
         let (note, tail) = rest.split_once("]\n").unwrap();

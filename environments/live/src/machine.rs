@@ -6,6 +6,7 @@ use splitbrain_core::action::{ProcessSignal, Reconfiguration, SERVER_GENERATION_
 use splitbrain_core::{Action, Name, ProcessSpec, Proof, UnsyncedWrites, WorldEvent};
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, PREFLIGHT_INCARNATION, ProcessExit};
 use splitbrain_host::linux::threads::{Latch, spawn_named};
+use splitbrain_host::logs::Tail;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -75,7 +76,7 @@ impl SharedWorldState {
 
     /// Returns the last log lines of the helper on `host`. A helper is a process that is not itself under test. Some
     /// helpers copy the server's log into their own log.
-    fn helper_log_tail(&self, host: Name) -> Option<String> {
+    fn helper_log_tail(&self, host: Name) -> Option<Tail> {
         let running = self.running.lock().expect("the mutex is not poisoned");
         let mut helpers = running.iter().filter(|(key, _)| !self.tested_processes.contains(key));
         let ((_, process), helper) = helpers.find(|(key, _)| key.0 == host)?;
@@ -473,6 +474,7 @@ pub(super) fn report_exits(shared: &Arc<SharedWorldState>, endings: &Receiver<Pr
             }
             let log = owner.backend.logs().log_for_process(exit.host, &exit.process);
             let mut how = format!("{}: {}", exit.process, exit.exit_reason);
+            let mut error = None;
             if exit.is_host_lost {
                 how = exit.exit_reason.clone();
             } else if let Some(tail) = log
@@ -481,6 +483,7 @@ pub(super) fn report_exits(shared: &Arc<SharedWorldState>, endings: &Receiver<Pr
                 .or_else(|| crash.then(|| owner.helper_log_tail(exit.host))?)
             {
                 how = format!("{how}: {tail}");
+                error = Some(tail.error().into());
             }
             owner.post_of(
                 Some((exit.host, exit.incarnation)),
@@ -489,6 +492,7 @@ pub(super) fn report_exits(shared: &Arc<SharedWorldState>, endings: &Receiver<Pr
                     how,
                     crash,
                     success: exit.is_success,
+                    error,
                 },
             );
         };

@@ -218,7 +218,7 @@ fn request_all(
                 .and_then(|log| log.tail(0));
             format!(
                 "failed to check {host}: {}",
-                tail.as_deref().unwrap_or("no valid reply")
+                tail.map_or("no valid reply".into(), |tail| tail.to_string())
             )
         })?;
         all.problems

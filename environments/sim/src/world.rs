@@ -366,6 +366,7 @@ impl SimWorld {
                 how,
                 crash: true,
                 success: false,
+                error: None,
             },
         );
     }

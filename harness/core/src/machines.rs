@@ -14,9 +14,6 @@ pub const LINES_DROPPED_LINE: &str = "splitbrain: journald has dropped lines of 
 /// Variable with the host names that the machines of a run have themselves, as `HOST=NAME,...`.
 pub const HOSTNAMES_VARIABLE: &str = "SPLITBRAIN_HOSTNAMES";
 
-/// Precedes the names and ports that a run without a leader has found to be unreachable, in the reason of its end.
-pub const UNREACHABLE: &str = "; a check of the network has found: ";
-
 /// A machine to which a run attaches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

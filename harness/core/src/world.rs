@@ -66,6 +66,8 @@ pub enum WorldEvent {
         crash: bool,
         /// `true` if the process exited with the status 0.
         success: bool,
+        /// The one of the last lines of its log that most probably names the error.
+        error: Option<Box<str>>,
     },
     /// A host sent a line that is not valid in the candidate protocol.
     InvalidLine {

@@ -338,7 +338,7 @@ impl<'a> Fold<'a> {
             }
             (Body::Verify(step), _) => faults::step(&mut self.timeline.faults, event, step),
             (Body::Phase { phase }, _) => self.phase(now, *phase),
-            (Body::Aborted { why }, _) => self.timeline.abort_reason = Some(why.clone()),
+            (Body::Aborted { why, .. }, _) => self.timeline.abort_reason = Some(why.clone()),
             (&Body::Stored { seq, token, by, .. }, _) => self.stored(now, token, Some(seq), by),
             (&Body::Rejected { token, by, .. }, _) => self.stored(now, token, None, by),
             (body, _) => self.candidate_event(now, body),

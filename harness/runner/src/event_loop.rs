@@ -247,7 +247,7 @@ impl Loop<'_> {
             && let Some(why) = (self.input.stop_reason)()
         {
             self.interrupted = true;
-            self.abort(why);
+            self.abort(why, None);
         }
         if self.failure.is_some() && self.phase() < RunPhase::Heal {
             self.enter(RunPhase::Heal);
@@ -440,6 +440,7 @@ impl Loop<'_> {
                 how,
                 crash,
                 success,
+                error,
             } => {
                 let is_restarted = crash && self.restarts_in_setup(host);
                 let body = Body::Exited {
@@ -447,6 +448,7 @@ impl Loop<'_> {
                     how: how.clone(),
                     crash: crash && !is_restarted,
                     success,
+                    error,
                 };
                 self.record(time, Process::Host(host), Kind::Info, body, None);
                 self.complete_all(time, host, "the process ended");
@@ -599,7 +601,12 @@ impl Loop<'_> {
     }
 
     /// Marks the run as failed, and aborts it. If the run has already failed, the first reason is kept.
-    fn fail(&mut self, mut why: String) {
+    fn fail(&mut self, why: String) {
+        self.fail_with(why, None);
+    }
+
+    /// `unreachable` is what a check of the network has found.
+    fn fail_with(&mut self, mut why: String, unreachable: Option<Box<str>>) {
         // A stall can cause other failures, for example a lost connection, so it is detected first.
         let now = self.detect_stall();
         if self.failure.is_none() {
@@ -607,17 +614,22 @@ impl Loop<'_> {
                 why += &format!(" (directly before, the control process was stopped for {duration})");
             }
 
+            why.extend(
+                unreachable
+                    .iter()
+                    .map(|found| format!("; a check of the network has found: {found}")),
+            );
             self.failure = Some(why.clone());
-            self.abort(why);
+            self.abort(why, unreachable);
         }
     }
 
-    fn abort(&mut self, why: String) {
+    fn abort(&mut self, why: String, unreachable: Option<Box<str>>) {
         self.record(
             self.input.world.now(),
             Process::Control,
             Kind::Info,
-            Body::Aborted { why },
+            Body::Aborted { why, unreachable },
             None,
         );
         if self.phase() < RunPhase::Heal {

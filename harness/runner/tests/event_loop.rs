@@ -308,6 +308,7 @@ fn unexpected_exit_or_invalid_line_fails_the_run() {
         how: "member: exit status 1".into(),
         crash: false,
         success: false,
+        error: None,
     };
     let garbage = WorldEvent::InvalidLine {
         host: n1(),
@@ -327,7 +328,7 @@ fn unexpected_exit_or_invalid_line_fails_the_run() {
         assert!(
             events
                 .iter()
-                .any(|e| matches!(&e.body, Body::Aborted { why: w } if w == why))
+                .any(|e| matches!(&e.body, Body::Aborted { why: w, .. } if w == why))
         );
         assert!(
             events.last().unwrap().time < Nanos::secs(4),
@@ -344,6 +345,7 @@ fn crash_fails_the_run_only_during_the_setup() {
             how: "oops".into(),
             crash: true,
             success: false,
+            error: None,
         };
         check(Toy::new(vec![(at, exited)])).0
     };

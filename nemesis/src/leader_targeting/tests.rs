@@ -213,6 +213,7 @@ fn a_process_exit_caused_by_the_fault_is_a_hit() {
                 how: "member: exit status 1".to_string(),
                 crash: true,
                 success: false,
+                error: None,
             },
         )
     };

@@ -191,7 +191,13 @@ fn parse_line(client: u32, words: &str) -> Parsed {
                 number: w.rest().parse().unwrap(),
             },
         ),
-        "aborted" => note(Process::Control, Body::Aborted { why: w.rest() }),
+        "aborted" => note(
+            Process::Control,
+            Body::Aborted {
+                why: w.rest(),
+                unreachable: None,
+            },
+        ),
         "aim" => {
             let fault = w.number() as u32;
             let hit = w.next();
@@ -315,6 +321,7 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
                 host,
                 crash: word == "crashed",
                 success: how.ends_with("exit status 0"),
+                error: None,
                 how,
             })
         }

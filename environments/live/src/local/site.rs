@@ -375,7 +375,7 @@ impl HostBackend for LocalCluster {
             .get_or_create("sandbox")
             .ok()
             .and_then(|log| log.tail(0))
-            .unwrap_or_else(|| "the sandbox printed no error".into());
+            .map_or("the sandbox printed no error".into(), |tail| tail.to_string());
         format!("the sandbox ended unexpectedly: {why}")
     }
 }

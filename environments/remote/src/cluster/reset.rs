@@ -62,7 +62,7 @@ impl RemoteCluster {
         ensure!(
             status.success(),
             "{status}: {}",
-            log.tail(start).unwrap_or_else(|| "no output".into())
+            log.tail(start).map_or("no output".into(), |tail| tail.to_string())
         );
         Ok(())
     }

@@ -239,6 +239,7 @@ fn a_failing_sync_ends_its_process_and_keeps_synced_records() {
                     how: "member: fdatasync: input/output error".to_string(),
                     crash: true,
                     success: false,
+                    error: None,
                 }
         });
         assert!(ended, "seed {seed}");

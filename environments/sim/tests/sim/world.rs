@@ -440,6 +440,7 @@ fn a_failed_start_is_reported_as_an_exit() {
         how: "member: unknown host".to_string(),
         crash: true,
         success: false,
+        error: None,
     };
     assert!(world.log.iter().any(|(_, event)| *event == exited));
     assert!(world.act(Action::Start { hosts: one("n9") }).is_ok());

@@ -75,7 +75,7 @@ fn a_run_can_stop_at_the_first_violation() {
             Body::Fault(step) if event.kind == Kind::Ok => drop(open.insert(step.fault)),
             Body::Heal(step) if event.kind == Kind::Ok => drop(open.remove(&step.fault)),
             Body::Phase { phase } => phases.push(*phase),
-            Body::Aborted { why } => aborted.push(why.clone()),
+            Body::Aborted { why, .. } => aborted.push(why.clone()),
             _ => {}
         }
     }

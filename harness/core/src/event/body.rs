@@ -477,6 +477,9 @@ declare_events! {
             /// `true` if the process exited with the status 0.
             #[serde(default, skip_serializing_if = "std::ops::Not::not")]
             success: bool,
+            /// The one of the last lines of its log that most probably names the error.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            error: Option<Box<str>>,
         },
         /// The runner stopped restarting a host, because its process crashed after each restart.
         Abandoned {
@@ -544,6 +547,9 @@ declare_events! {
         Aborted {
             /// Reason for the abort.
             why: String,
+            /// The names and ports that a run without a leader has found to be unreachable.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            unreachable: Option<Box<str>>,
         },
     }
 }

@@ -161,7 +161,7 @@ impl Harness {
     pub(crate) fn rewrite_paths_after_move(&self, dir: &RunDir, fail_on: &FailOn) -> Result<(), Error> {
         let mut run = self.check(&dir.path)?;
         run.ending = run.history.events.iter().find_map(|event| match &event.body {
-            Body::Aborted { why } => Some(RunOutcome::Failed(why.clone())),
+            Body::Aborted { why, .. } => Some(RunOutcome::Failed(why.clone())),
             _ => None,
         });
         let mut results = write_reports(dir, &run, fail_on).to_vec();

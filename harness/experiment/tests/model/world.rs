@@ -165,6 +165,7 @@ impl Cluster {
                     how: "program: exit status 0".into(),
                     crash: true,
                     success: true,
+                    error: None,
                 });
                 self.agenda.add(Nanos::millis(100), Task::Emit(event));
             }

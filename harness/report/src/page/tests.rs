@@ -155,6 +155,7 @@ fn incomplete_history_has_a_warning_at_the_top() {
     );
     assert!(cut.find("This history is incomplete") < cut.find("id=\"timeline\""));
     let body = Body::Aborted {
+        unreachable: None,
         why: "interrupted".into(),
     };
     let last = made.events.last_mut().unwrap();

@@ -200,6 +200,7 @@ fn unexpected_exit_is_a_state() {
         how: "member: exit status 1".into(),
         crash: false,
         success: false,
+        error: None,
     };
     lines
         .elected(10, 5, 1)
@@ -215,6 +216,7 @@ fn exit_during_a_disk_fault_is_not_a_problem() {
         how: "member: fdatasync: input/output error".into(),
         crash: false,
         success: false,
+        error: None,
     };
     let troubles = |disk| {
         let mut lines = Lines::default();

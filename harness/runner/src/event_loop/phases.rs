@@ -2,7 +2,6 @@
 use super::Loop;
 use splitbrain_core::Nanos;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::machines::UNREACHABLE;
 use splitbrain_core::replicas::REVISION_CONVERGENCE_TIMEOUT;
 use splitbrain_core::sources::{Cadence, Source};
 use splitbrain_core::world::START_WAIT_FACTOR;
@@ -161,10 +160,7 @@ impl Loop<'_> {
                 let causes = self.input.world.unreachable_endpoints();
                 // The check is no stall of the control process.
                 self.last_tick = self.input.world.now();
-                self.fail(match causes.is_empty() {
-                    true => failure,
-                    false => failure + UNREACHABLE + &causes.join(", "),
-                })
+                self.fail_with(failure, (!causes.is_empty()).then(|| causes.join(", ").into()))
             }
             RunPhase::Faults if over || (self.nemesis_done && self.input.nemesis.ends_faults_phase()) => {
                 self.enter(RunPhase::Heal)

@@ -67,7 +67,7 @@ fn on_a_pipe() -> (Recorder, std::io::PipeReader) {
 fn aborted(index: u64, length: usize) -> Event {
     let why = "x".repeat(length);
     Event {
-        body: Body::Aborted { why },
+        body: Body::Aborted { why, unreachable: None },
         ..event(index)
     }
 }

@@ -179,6 +179,7 @@ impl Model {
                         how: String::new(),
                         crash: false,
                         success: false,
+                        error: None,
                     });
                 }
             }

@@ -172,6 +172,7 @@ fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<Strin
                         how: String::new(),
                         crash: false,
                         success: false,
+                        error: None,
                     }));
                 }
                 Instruction::Heal => {
