@@ -7,8 +7,13 @@ use splitbrain_core::writes::{WriteEvent, WriteFault, WriteOutcome};
 use splitbrain_core::{Body, Event, Kind, Name, Nanos};
 use std::collections::BTreeMap;
 
-/// What two writes must share to compete: the pattern, the key, and in some runs the job.
-type Subject = (usize, Option<String>, Option<String>);
+/// What two writes must share to compete.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Subject {
+    pattern: usize,
+    key: Option<String>,
+    job: Option<String>,
+}
 
 /// A write with its outcome.
 #[derive(Clone, Debug)]
@@ -46,8 +51,12 @@ pub struct Catch {
 impl Catch {
     /// Any replica may write a job. Only a token puts different jobs in order.
     fn subject(&self, write: &WriteEvent) -> Subject {
-        let job = write.job.clone().filter(|_| self.needs_job || write.token.is_none());
-        (write.pattern, write.key.clone(), job)
+        let is_of_job = self.needs_job || write.token.is_none();
+        Subject {
+            pattern: write.pattern,
+            key: write.key.clone(),
+            job: if is_of_job { write.job.clone() } else { None },
+        }
     }
 
     /// For a held write, returns the write with the highest token that a successor has made before the release. For a

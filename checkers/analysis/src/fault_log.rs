@@ -3,12 +3,10 @@
 //! A fault counts for its [possible](splitbrain_core::fault_periods::FaultPeriod::possible) period. A process that
 //! exits by itself, that STONITH stops, or that the healing of a clock fault restarts, counts as killed until its host
 //! starts again.
-use splitbrain_core::availability::Failover;
 use splitbrain_core::event::Kind;
-use splitbrain_core::failover::{Outages, Percentiles, group_name, separates, servers, stops};
+use splitbrain_core::failover::{separates, servers, stops};
 use splitbrain_core::fault_periods::FaultPeriods;
 use splitbrain_core::{Action, Body, Event, FaultKind, HostSpec, Name, Nanos, UnsyncedWrites};
-use std::collections::BTreeSet;
 
 /// One fault, or one exit of a process.
 #[derive(Clone, Debug)]
@@ -42,20 +40,6 @@ impl LoggedFault {
         let is_cut = |server: &&Name| self.action.cut_links().is_some() && separates(&self.action, host, **server);
         stops(&self.action, host) || servers.iter().filter(is_cut).count() * 2 >= servers.len().max(1)
     }
-}
-
-/// The failovers after one kind of fault.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct FailoverGroup {
-    /// Name of the kind of fault, or `other`.
-    pub fault: &'static str,
-    /// Whole durations of the failovers.
-    pub times: Percentiles,
-    /// Longest time in one failover in which no majority existed.
-    pub without_majority: Nanos,
-    /// Longest time in one failover in which a majority existed.
-    pub with_majority: Nanos,
 }
 
 /// All faults of a run, in the order of their injections.
@@ -143,53 +127,5 @@ impl FaultLog {
     pub fn next_restart(&self, host: Name, time: Nanos) -> Option<Nanos> {
         let mut restarts = self.restarts.iter();
         restarts.find_map(|(restarted, at)| (*restarted == host && *at >= time).then_some(*at))
-    }
-
-    /// Like [`Outages::times_by_fault`], and also separates the time in which no election was possible.
-    pub fn failover_groups(&self, outages: &Outages, hosts: &[HostSpec]) -> Vec<FailoverGroup> {
-        let group = |(fault, times)| {
-            let mut group = FailoverGroup {
-                fault,
-                times,
-                without_majority: Nanos::ZERO,
-                with_majority: Nanos::ZERO,
-            };
-            for (failover, _) in outages.failovers.iter().filter(|(_, kind)| group_name(*kind) == fault) {
-                let blocked = self.time_without_majority(hosts, failover);
-                group.without_majority = group.without_majority.max(blocked);
-                group.with_majority = group.with_majority.max(failover.duration() - blocked);
-            }
-            group
-        };
-        outages.times_by_fault().into_iter().map(group).collect()
-    }
-
-    /// Returns the part of `failover` in which no election was possible, because no running host that can lead reached
-    /// a majority of the servers.
-    fn time_without_majority(&self, hosts: &[HostSpec], failover: &Failover) -> Nanos {
-        let from = failover.old_leader_until.time;
-        let to = failover.new_leader_from.time;
-        let faults: Vec<_> = self
-            .faults
-            .iter()
-            .filter(|fault| fault.is_active_in(from, to))
-            .collect();
-        let changes = faults.iter().flat_map(|fault| [fault.from, fault.to]);
-        let times: BTreeSet<_> = changes.chain([from, to]).map(|time| time.clamp(from, to)).collect();
-        let servers = servers(hosts);
-        let has_majority = |time: Nanos| {
-            let active = faults.iter().filter(|fault| fault.from <= time && time < fault.to);
-            // A server that is asked to resign, or is being replaced, still runs.
-            let active = active.filter(|fault| fault.kind.needed_operation().is_none());
-            let active: Vec<_> = active.map(|fault| &fault.action).collect();
-            hosts.iter().filter(|host| host.accepts_operations).any(|host| {
-                let is_reached = |server: &&Name| !active.iter().any(|action| separates(action, host.name, **server));
-                !active.iter().any(|action| stops(action, host.name))
-                    && servers.iter().filter(is_reached).count() * 2 > servers.len()
-            })
-        };
-        let periods = times.iter().zip(times.iter().skip(1));
-        let blocked = periods.filter(|(start, _)| !has_majority(**start));
-        blocked.fold(Nanos::ZERO, |sum, (start, end)| sum + (*end - *start))
     }
 }

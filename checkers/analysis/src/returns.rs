@@ -129,7 +129,10 @@ impl Returns {
             true => self.held.remove(key),
             false => self.held.insert(key.clone()),
         };
-        let host = lock.holder.filter(|_| lock.change == LockChange::Granted)?;
+        if lock.change != LockChange::Granted {
+            return None;
+        }
+        let host = lock.holder?;
         for (_, other) in self.workers.iter_mut().filter(|(name, _)| **name != host) {
             other.lost.extend(other.own.take(key));
         }

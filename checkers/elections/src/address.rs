@@ -58,7 +58,9 @@ impl Address {
         match by {
             Some(by) => {
                 self.end_silence(client, time);
-                self.answerers.retain(|_| has_begun);
+                if !has_begun {
+                    self.answerers.clear();
+                }
                 let is_new = self.reached.insert(client, by) != Some(by) || self.answerers.is_empty();
                 self.answerers
                     .extend((is_new && !is_hit && self.answerers.last() != Some(&by)).then_some(by));

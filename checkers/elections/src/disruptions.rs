@@ -7,9 +7,9 @@ use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::notice_time;
 use crate::facts::{Fact, fact, name_of};
 use crate::findings::count;
-use crate::quorum::has_majority;
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_analysis::timeline::reaches_majority;
 use splitbrain_core::belief::{ReignEndReason, ReignInterval};
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::{Action, Guarantee, Name, Nanos, Verdict};
@@ -43,7 +43,8 @@ fn needless_end(reign: &ReignInterval, state: &State) -> Option<(Name, Position)
         .iter()
         .filter(|new| new.first_evidence > reign.first_evidence);
     let is_replaced = later.any(|new| new.host != reign.host || state.sources.claim.is_some());
-    (is_replaced && actions.iter().all(is_plain) && has_majority(state, reign.host, &actions))
+    let members: Vec<_> = state.observed_hosts().collect();
+    (is_replaced && actions.iter().all(is_plain) && reaches_majority(reign.host, &members, &actions))
         .then_some((reign.host, *end))
 }
 
@@ -82,7 +83,8 @@ fn flapping(fault: &LoggedFault, ends: &[(Name, Position)]) -> Option<Fact> {
 }
 
 fn after_return(fault: &LoggedFault, ends: &[(Name, Position)], state: &State) -> Option<Fact> {
-    let is_away = |host: &Name| !has_majority(state, *host, &[&fault.action]);
+    let members: Vec<_> = state.observed_hosts().collect();
+    let is_away = |host: &Name| !reaches_majority(*host, &members, &[&fault.action]);
     let [member] = state.observed_hosts().filter(is_away).collect::<Vec<_>>()[..] else {
         return None;
     };
@@ -106,10 +108,13 @@ fn judge(state: &State) -> Verdict {
     ends.retain(|(_, at)| !state.is_at_end(at.time, Nanos::ZERO));
     // Without a quorum, a member that returns may take the lead by design.
     let has_quorum = crate::is_declared(&state.header, Guarantee::Quorum);
-    if let Some(found) = unprovoked(&ends, state).filter(|_| has_quorum) {
+    if has_quorum && let Some(found) = unprovoked(&ends, state) {
         return Verdict::new(CHECKER.name, "no leader stayed".to_string(), vec![found.judge(state)]);
     }
-    let of_fault = |fault| flapping(fault, &ends).or_else(|| after_return(fault, &ends, state).filter(|_| has_quorum));
+    let of_fault = |fault| match flapping(fault, &ends) {
+        None if has_quorum => after_return(fault, &ends, state),
+        found => found,
+    };
     let facts = state.fault_log.faults().iter().filter_map(of_fault);
     let anomalies: Vec<_> = facts.map(|found| found.judge(state)).collect();
     let summary = match anomalies.len() as u64 {

@@ -310,7 +310,9 @@ impl Checker for Effects {
         }
         let is_promised = state.promise_for(Guarantee::OrderedEffects).is_some();
         let decides = |found: &Anomaly| found.severity == Severity::Violation || !is_promised;
-        if let Some(why) = doubt.filter(|_| !found.iter().any(decides)) {
+        if !found.iter().any(decides)
+            && let Some(why) = doubt
+        {
             return unknown(&why);
         }
         let summary = format!(

@@ -11,6 +11,9 @@
 //! links keeps it from noticing its loss. The successor is *early* if a server has lost the lease or a clock is ahead.
 //! The old leader then runs, and has the notice time from the start of the overlap. What remains of an overlap is a
 //! violation if the history proves it again.
+//!
+//! For turns and invariants, the evidence itself shows the path and the time, such as a lock that a fault has ended.
+//! The rule then only says whether this fault is [admitted](admits).
 
 use crate::facts::{Fact, name_of};
 use crate::lock_servers;
@@ -58,6 +61,14 @@ pub(crate) struct Excuse<'a> {
 }
 
 impl<'a> Excuse<'a> {
+    /// The excuse of a whole fact by one fault.
+    pub fn by(fault: &'a LoggedFault) -> Excuse<'a> {
+        Excuse {
+            faults: vec![fault],
+            unexplained: None,
+        }
+    }
+
     fn add(&mut self, fault: &'a LoggedFault) {
         if !self.faults.iter().any(|known| std::ptr::eq(*known, fault)) {
             self.faults.push(fault);
@@ -101,6 +112,16 @@ fn allowed_faults(state: &State, guarantee: Guarantee) -> impl Iterator<Item = &
     };
     let faults = state.fault_log.faults().iter();
     faults.filter(move |fault| holds.is_some_and(|holds| allows(holds, fault)))
+}
+
+/// Returns `true` if `fault` can excuse a fact to which the evidence shows its path. Each kind of fault can, unless the
+/// plan names the kinds. An invariant is the harm itself, so only the plan can admit a fault.
+pub(crate) fn admits(state: &State, guarantee: Guarantee, fault: &LoggedFault) -> bool {
+    let is_allowed = match state.header.plan.deploy.promises.get(&guarantee) {
+        Some(holds) => holds.0.excludes(fault.kind),
+        None => guarantee != Guarantee::Invariants,
+    };
+    is_allowed && fault.is_noticeable(&state.header)
 }
 
 /// Returns a time after which no fault so far excuses an overlap.

@@ -65,12 +65,6 @@ impl Fact {
         Fact { kind, ..self }
     }
 
-    /// Names the fault for which the checker has chosen a kind that is a hazard.
-    pub fn excused_by(mut self, fault: &LoggedFault) -> Fact {
-        self.title += &format!("; excused by {}", name_of(fault));
-        self
-    }
-
     pub fn lasting(self, from: Nanos, to: Nanos) -> Fact {
         Fact { from, to, ..self }
     }

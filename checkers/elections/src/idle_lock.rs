@@ -14,7 +14,7 @@ use crate::state::State;
 use splitbrain_analysis::activity::Act;
 use splitbrain_analysis::election_locks::NEAR;
 use splitbrain_analysis::fault_log::LoggedFault;
-use splitbrain_core::belief::ReignInterval;
+use splitbrain_core::belief::{ReignEndReason, ReignInterval};
 use splitbrain_core::sources::Source;
 use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Guarantee, Nanos};
@@ -61,12 +61,18 @@ pub(crate) fn is_between_runs(state: &State, time: Nanos) -> bool {
             })
         })
     };
+    // Without a witness, the log must show a leader that steps down long before the next one comes.
+    let rests = |reign: &ReignInterval, next: Nanos| {
+        let end = reign.end.as_ref().filter(|(_, why)| *why != ReignEndReason::Died);
+        let is_short = end.is_some_and(|(at, _)| at.time - reign.first_evidence.time < next - at.time);
+        is_short && state.grants.grants().is_empty() && state.sources.claim == Some(Source::Elected)
+    };
     let periods = reigns.windows(2).filter_map(|pair| {
         let [from, to] = [0, 1].map(|n| pair[n].first_evidence.time);
         let faults = state.fault_log.faults().iter();
         let near = faults.filter(|fault| fault.is_active_in(from - notice_time(state), to));
         let delay = near.fold(Nanos::ZERO, |sum, fault| sum + fault.size());
-        (delay < to - from && has_given_back(&pair[0])).then(|| to - from - delay)
+        (delay < to - from && (has_given_back(&pair[0]) || rests(&pair[0], to))).then(|| to - from - delay)
     });
     let (earlier, later) = reigns.split_at(reigns.partition_point(|reign| reign.first_evidence.time <= time));
     let next = later.first().map(|reign| reign.first_evidence).or(state.last_position);

@@ -149,7 +149,9 @@ impl Checker for IsolatedWrites {
     fn finish(&mut self, state: &State) -> Verdict {
         if !self.has_isolated {
             return Verdict::not_applicable(CHECKER.name, "no server answered while it was isolated");
-        } else if let Some(host) = self.slow.filter(|_| self.findings.is_empty()) {
+        } else if self.findings.is_empty()
+            && let Some(host) = self.slow
+        {
             let why = format!(
                 "{host} accepted an insert long after its isolation, but answered so slowly that it may have had no \
                  time to notice it: reduce the load of the machine"

@@ -280,12 +280,9 @@ fn once(log: &JobLog, state: &State) -> Verdict {
             .get(key)
             .is_some_and(|runs| runs.len() > 1 && may_be_stretched(runs, log, state))
     };
-    if let Some((key, _)) = of_runs.first().filter(|_| {
-        of_runs
-            .iter()
-            .chain(&of_rows)
-            .all(|repetition| is_stretched(repetition.0))
-    }) {
+    if let Some((key, _)) = of_runs.first()
+        && of_runs.iter().chain(&of_rows).all(|(key, _)| is_stretched(key))
+    {
         return unknown(&format!(
             "job {key} ran again after the clocks had skipped ahead, and its first run may not have ended: add \
              finished to the table observe, and let the group key name the tick"
@@ -307,9 +304,11 @@ fn once(log: &JobLog, state: &State) -> Verdict {
         }
     };
     // Rows show what became of each write.
-    let writes = Some(&state.writes).filter(|_| !state.sources.has_job_rows);
+    let writes = (!state.sources.has_job_rows).then_some(&state.writes);
     let doubt = writes.and_then(|writes| writes.doubt_about_jobs(&state.header.plan, &state.fault_log));
-    if let Some(why) = doubt.filter(|_| of_runs.is_empty()) {
+    if of_runs.is_empty()
+        && let Some(why) = doubt
+    {
         return unknown(&why);
     }
     let caveats = writes.map(|writes| writes.caveats_of_jobs()).unwrap_or_default();

@@ -10,6 +10,7 @@ use crate::excuses::{self, Excuse, Part, Rule};
 use crate::facts::Fact;
 use crate::state::State;
 use crate::table::{Kind, Reach, TABLE, Weight};
+use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::sources::Source;
 use splitbrain_core::{Action, Anomaly, FaultKind, Guarantee, Holds, Nanos, Severity, promise};
 
@@ -94,6 +95,11 @@ impl Fact {
         self.conclude(excuse, state)
     }
 
+    /// Judges a fact whose evidence shows which fault has caused it, if any. The rule must [admit](excuses::admits) it.
+    pub fn judge_caused_by(self, fault: Option<&LoggedFault>, state: &State) -> Anomaly {
+        self.conclude(fault.map(Excuse::by), state)
+    }
+
     /// Judges a fact about `wrong` of `all` rows, which have no times. The error is a doubt: the rows are too many for
     /// their excuse, but no time proves this.
     pub fn judge_rows(self, wrong: u64, all: u64, state: &State) -> Result<Anomaly, String> {
@@ -119,7 +125,6 @@ impl Fact {
         match (self.guarantee, state.header.plan.deploy.promises.get(&self.guarantee)) {
             (_, None) => (weight, reach),
             (own, _) if own.family() == own => (weight, reach),
-            _ if self.kind == Kind::ExcusedInvariant => (weight, reach),
             (_, Some(holds)) if holds.0 == Holds::Never => (Weight::Hazard, Reach::None),
             (_, Some(_)) => (Weight::Violation, Reach::None),
         }

@@ -170,7 +170,7 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Episode { number: episode } => ("episode", number(u64::from(*episode))),
         Body::Aim { why, .. } => ("aim", text(why)),
         Body::Phase { phase } => ("phase", text(&format!("{phase:?}").to_lowercase())),
-        Body::Aborted { why } => ("aborted", text(why)),
+        Body::Aborted { why, .. } => ("aborted", text(why)),
         // No model reads what the witnesses, the taps and the observers of keys report.
         _ => ("reported", Value::Nil),
     }

@@ -25,10 +25,9 @@ pub(crate) fn doubt_after_stall(verdicts: &mut [Verdict], state: &State) {
             .anomalies
             .iter()
             .filter(|anomaly| anomaly.severity == Severity::Violation);
-        if let Some(first) = violations
-            .clone()
-            .next()
-            .filter(|_| has_all && violations.all(is_explained))
+        if let Some(first) = violations.clone().next()
+            && has_all
+            && violations.all(is_explained)
         {
             let why = format!(
                 "{}, but the machine stalled for {stall}, which can cause this: repeat the run on an idle machine",

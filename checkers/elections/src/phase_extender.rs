@@ -160,18 +160,14 @@ impl OpenAnomalies {
         let State { header, sources, .. } = &self.state;
         let is_early = now < since + header.failure_timeout();
         let lacks_leader = |key| self.holders.of(key).next().is_none();
-        let jobs = self
-            .state
-            .activity
-            .jobs
-            .as_ref()
-            .filter(|_| sources.cadence == Cadence::Steady);
-        let lacks_jobs = jobs.is_some_and(|jobs| {
-            // The checker cannot judge jobs that are rarer than this.
-            let patience = Nanos(self.state.max_recovery_time().unwrap_or_default().0 / 2);
-            let last = jobs.starts.last().map_or(since, |start| start.time);
-            (jobs.starts.len() as u64) < Rhythm::BEATS && now < last + patience
-        });
+        let jobs = self.state.activity.jobs.as_ref();
+        let lacks_jobs = sources.cadence == Cadence::Steady
+            && jobs.is_some_and(|jobs| {
+                // The checker cannot judge jobs that are rarer than this.
+                let patience = Nanos(self.state.max_recovery_time().unwrap_or_default().0 / 2);
+                let last = jobs.starts.last().map_or(since, |start| start.time);
+                (jobs.starts.len() as u64) < Rhythm::BEATS && now < last + patience
+            });
         let lacks_work = self.lacks_lines();
         let expects_work = is_early || Some((now - since) * 3) < self.state.max_recovery_time();
         lacks_jobs || (expects_work && lacks_work) || (is_early && self.holders.declared_keys().any(lacks_leader))
@@ -237,13 +233,7 @@ impl OpenAnomalies {
     }
 
     fn has_open_job(&mut self, now: Nanos) -> bool {
-        let Some(jobs) = self
-            .state
-            .activity
-            .jobs
-            .as_ref()
-            .filter(|_| self.state.sources.has_job_ends)
-        else {
+        let (Some(jobs), true) = (&self.state.activity.jobs, self.state.sources.has_job_ends) else {
             return false;
         };
         if now >= self.next_job_check && jobs.has_unfinished_repetition() {

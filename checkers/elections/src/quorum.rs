@@ -10,6 +10,7 @@ use crate::findings::count;
 use crate::state::State;
 use crate::story::{sentence, tell};
 use crate::table::Kind;
+use splitbrain_analysis::timeline::reaches_majority;
 use splitbrain_core::belief::{ReignEndReason, ReignInterval};
 use splitbrain_core::failover::separates;
 use splitbrain_core::{Action, Guarantee, Name, Nanos, Verdict};
@@ -24,13 +25,6 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 /// Shortest time by which the sign of an election can follow its last vote.
 const MIN_LAG: Nanos = Nanos::secs(1);
 
-/// Returns `true` if `host` runs and reaches a majority of the members, itself included, despite `faults`.
-pub(crate) fn has_majority(state: &State, host: Name, faults: &[&Action]) -> bool {
-    let is_reached = |other: &Name| !faults.iter().any(|action| separates(action, host, *other));
-    let reached = state.observed_hosts().filter(is_reached).count();
-    is_reached(&host) && reached * 2 > state.observed_hosts().count()
-}
-
 /// Returns the periods in which `host` runs, and certainly lacks a majority.
 fn minorities(state: &State, host: Name) -> Vec<(Nanos, Nanos)> {
     // A program can run on after SIGTERM, and a supervisor can start one again.
@@ -38,10 +32,11 @@ fn minorities(state: &State, host: Name) -> Vec<(Nanos, Nanos)> {
         Action::Kill { .. } => !state.header.plan.placement().is_attached(),
         other => matches!(other, Action::Pause { .. }) || other.cut_links().is_some(),
     };
+    let members: Vec<_> = state.observed_hosts().collect();
     state.certain_periods(|faults| {
         let actions = faults.iter().map(|fault| &fault.action);
         let actions: Vec<_> = actions.filter(|action| is_certain(action)).collect();
-        !actions.iter().any(|action| separates(action, host, host)) && !has_majority(state, host, &actions)
+        !actions.iter().any(|action| separates(action, host, host)) && !reaches_majority(host, &members, &actions)
     })
 }
 

@@ -85,8 +85,12 @@ impl Checker for Stability {
         };
         let change = belief.map(|belief| (belief.host, belief.recorded_at));
         changes.duration += elapsed;
-        changes.elections.extend(change.filter(|_| is_election));
-        changes.new_epochs.extend(change.filter(|_| is_new_epoch));
+        if is_election {
+            changes.elections.extend(change);
+        }
+        if is_new_epoch {
+            changes.new_epochs.extend(change);
+        }
     }
 
     fn finish(&mut self, state: &State) -> Verdict {

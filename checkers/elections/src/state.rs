@@ -29,7 +29,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// A check of an invariant, with its event and its host.
-pub(crate) type Check = (Position, Name, InvariantCheck);
+pub(crate) struct Check {
+    pub at: Position,
+    pub host: Name,
+    pub check: InvariantCheck,
+}
 
 /// Shortest silence that can hide an election.
 const MIN_SILENCE: Nanos = Nanos::secs(1);
@@ -67,6 +71,8 @@ pub(crate) struct State {
     /// Latest phase that has begun.
     phase: Option<RunPhase>,
     pub abort_reason: Option<String>,
+    /// What a check of the network has found before the abort.
+    pub unreachable: Option<Box<str>>,
     pub last_position: Option<Position>,
     pub pauses: Pauses,
     pub faults: ActiveFaults,
@@ -142,6 +148,7 @@ impl State {
             phases: BTreeMap::new(),
             phase: None,
             abort_reason: None,
+            unreachable: None,
             last_position: None,
             pauses: Pauses::of(&header.plan.deploy),
             faults: ActiveFaults::default(),
@@ -257,7 +264,11 @@ impl State {
             Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan, self.plan_sources);
         }
         match &event.body {
-            Body::Invariant(host, check) => self.invariants.push((at, *host, check.as_ref().clone())),
+            Body::Invariant(host, check) => self.invariants.push(Check {
+                at,
+                host: *host,
+                check: check.as_ref().clone(),
+            }),
             Body::Step(host, step) => {
                 self.first_requests.get_or_insert(*host, || at.time);
                 if step.outcome == WriteOutcome::Fail {
@@ -286,7 +297,10 @@ impl State {
                 self.phases.entry(*phase).or_insert(at);
                 self.phase = self.phase.max(Some(*phase));
             }
-            Body::Aborted { why } => self.abort_reason = Some(why.clone()),
+            Body::Aborted { why, unreachable } => {
+                self.abort_reason = Some(why.clone());
+                self.unreachable.clone_from(unreachable);
+            }
             Body::SchedulingDelay { duration } => self.scheduling_delay = *duration,
             Body::Started { host, .. } if Some(*host) == self.storage => self.storage_starts += 1,
             Body::Started { host, incarnation } => {
@@ -423,37 +437,9 @@ impl State {
 
     /// Returns the unbroken periods in which `holds` is true for the faults that certainly act.
     pub fn certain_periods(&self, holds: impl Fn(&[&LoggedFault]) -> bool) -> Vec<(Nanos, Nanos)> {
-        let log = &self.fault_log;
         let end = self.last_position.map_or(Nanos::ZERO, |at| at.time);
-        let period = |fault: &LoggedFault| {
-            let (from, to) = fault.certain?;
-            let hosts = fault.action.hosts();
-            // A restart or the healing of another fault also ends the stop of a host.
-            let restarts = hosts.iter().filter_map(|host| log.next_restart(*host, from));
-            let shares_host = |other: &&LoggedFault| other.action.hosts().iter().any(|host| hosts.contains(host));
-            let healings = log
-                .faults()
-                .iter()
-                .filter(shares_host)
-                .filter_map(|other| other.certain);
-            let healings = healings.map(|(_, to)| to).filter(|to| *to > from);
-            Some(from..restarts.chain(healings).fold(to.min(end), Nanos::min))
-        };
-        let faults = log.faults().iter().filter_map(|fault| Some((period(fault)?, fault)));
-        let faults: Vec<_> = faults.collect();
-        let changes: BTreeSet<_> = faults
-            .iter()
-            .flat_map(|(period, _)| [period.start, period.end])
-            .collect();
-        let mut periods = Vec::<(Nanos, Nanos)>::new();
-        for (&from, &to) in changes.iter().zip(changes.iter().skip(1)) {
-            let active = faults.iter().filter(|(period, _)| period.contains(&from));
-            if holds(&active.map(|(_, fault)| *fault).collect::<Vec<_>>()) {
-                let continued = periods.pop_if(|(_, end)| *end == from);
-                periods.push((continued.map_or(from, |(start, _)| start), to));
-            }
-        }
-        periods
+        self.fault_log
+            .periods(|fault| self.fault_log.certain_period(fault, end), holds)
     }
 
     /// Returns the parts of the time from `from` to `to` in which none of `hosts` was paused.

@@ -6,6 +6,7 @@ use crate::excuses::notice_time;
 use crate::facts::Fact;
 use crate::state::State;
 use crate::table::Kind;
+use splitbrain_analysis::steps::CaughtRequest;
 use splitbrain_analysis::steps::StepCatch;
 use splitbrain_core::steps::Disturbance;
 use splitbrain_core::{Event, Guarantee, Verdict};
@@ -34,7 +35,7 @@ pub(crate) fn follows_held_work(fact: &Fact, state: &State) -> bool {
         Exclusion | StepDown | ExclusiveWork | ExactlyOnce
     ) && fact.kind != Kind::BrokenTurn;
     let explains = |catch: &StepCatch| {
-        let (host, caught, _) = catch.caught.as_ref()?;
+        let CaughtRequest { host, at: caught, .. } = catch.caught.as_ref()?;
         let released = catch.released?;
         let is_after = caught.time <= fact.to && fact.to <= released.time + notice_time(state);
         Some(catch.is_held_work(state.header.failure_timeout()) && fact.hosts.contains(host) && is_after)
@@ -43,7 +44,9 @@ pub(crate) fn follows_held_work(fact: &Fact, state: &State) -> bool {
 }
 
 fn describe(catch: &StepCatch) -> Option<String> {
-    let (host, _, request) = catch.caught.as_ref()?;
+    let CaughtRequest {
+        host, step: request, ..
+    } = catch.caught.as_ref()?;
     let hold = catch.hold().unwrap_or_default();
     let step = &request.step;
     let rival = catch.passed.map(|(rival, _)| format!(" while {rival} went on"));

@@ -38,17 +38,13 @@ table! {
     /// a job runs on two hosts at once
     JobOverlap: Promised, Nearby, [ExclusiveWork];
     /// two turns overlap
-    BrokenTurn: Promised, None, [ExclusiveWork];
-    /// the history shows that a fault has ended the lock of one of these turns, and the plan allows this fault
-    LongTurn: Hazard, None, [ExclusiveWork];
+    BrokenTurn: Promised, Shown, [ExclusiveWork];
     /// a turn comes after less than half of its period
-    EarlyTurn: Violation, None, [Period];
-    /// the previous turn was late, or a fault has broken it off
-    DisturbedTurn: Hazard, None, [Period];
+    EarlyTurn: Violation, Shown, [Period];
+    /// the previous turn was late, so this one may catch up
+    CatchUp: Hazard, None, [Period];
     /// an invariant is broken
-    BrokenInvariant: Violation, None, [Invariants];
-    /// it held before a fault that the plan names in its promise
-    ExcusedInvariant: Hazard, None, [Invariants];
+    BrokenInvariant: Violation, Shown, [Invariants];
     /// two servers acknowledge writes that exclude each other
     RivalWrites: Promised, Nearby, [Exclusion];
     /// a replica works while another one holds the lock; the promise of `exclusive-work` applies
@@ -147,11 +143,12 @@ pub(crate) enum Reach {
     Vacancy,
     Data,
     Rows,
+    Shown,
 }
 
 impl Reach {
     /// The name and the rule of each reach in the manual. N is the notice time.
-    pub const TEXTS: [(Reach, &str, &str); 8] = [
+    pub const TEXTS: [(Reach, &str, &str); 9] = [
         (Reach::Overlap, "overlap", "able to explain each part of the overlap"),
         (
             Reach::Nearby,
@@ -189,6 +186,12 @@ impl Reach {
             "rows",
             "around an election, and long enough for leaders to write the wrong rows; otherwise the verdict can be \
              unknown",
+        ),
+        (
+            Reach::Shown,
+            "shown",
+            "the cause of the end of a turn's lock, or as large as a turn is early; for an invariant, named in the plan \
+             and after the last check that held",
         ),
     ];
 }

@@ -5,19 +5,20 @@
 //!
 //! The phase extender uses the same rules to delay the healing until the answer is known.
 //!
-//! A missing takeover breaks `recovery` if the system [must fail over](must_fail_over), and is otherwise a hazard. As
-//! proof, a standby that has reached a majority for the whole bound must answer a later request. Without such a
+//! A missing takeover breaks `recovery` if the system [must fail over](must_fail_over), and is otherwise a hazard. It is
+//! a [gap](crate::gap), whose chance lasts while the leader is removed and a standby reaches a majority. Without such a
 //! standby, no system has to fail over.
 use crate::checker::{Checker, CheckerInfo};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::count;
+use crate::gap::{Gap, Sign};
 use crate::progress::{NO_FAILOVER, must_fail_over};
 use crate::state::State;
 use crate::{table, witness};
 use splitbrain_analysis::election_locks::lock_servers;
 use splitbrain_analysis::keys::Holders;
-use splitbrain_analysis::timeline::{Conditions, Electorate};
+use splitbrain_analysis::timeline::{Chance, Conditions, Electorate, Majority};
 use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::event::{FaultStep, Position};
 use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT};
@@ -70,8 +71,8 @@ struct Removal {
     /// The voters that have the lock, if the others are known to have none.
     lock_servers: Option<Vec<Name>>,
     is_removed: bool,
-    /// Time since which a standby could have taken over.
-    chance: Option<Nanos>,
+    /// Event since which a standby could have taken over.
+    chance: Option<Position>,
     /// A standby that has answered after the bound.
     proof: Option<(Name, Position)>,
 }
@@ -81,6 +82,10 @@ fn bound(state: &State) -> Nanos {
         .max_recovery_time()
         .max(state.failover_bound())
         .unwrap_or(DEFAULT_BOUND)
+}
+
+fn is_semaphore(state: &State) -> bool {
+    state.sources.holders > 1 && !state.sources.has_keys
 }
 
 fn is_candidate(name: Name, state: &State) -> bool {
@@ -198,25 +203,42 @@ impl Removal {
             .values()
             .any(|catch| catch.caught.is_some() && catch.released.is_none());
         if !is_possible || is_held || matches!(event.body, Body::Stalled { .. }) {
-            self.chance = is_possible.then_some(event.time);
+            self.chance = is_possible.then_some(event.position());
             return;
         }
-        let since = *self.chance.get_or_insert(event.time);
-        let Some(answer) = state
-            .belief_from_event
-            .filter(|belief| self.can_take_over(belief.host, state))
-        else {
-            return;
-        };
+        let since = *self.chance.get_or_insert(event.position());
+        if let (None, Some(answer)) = (self.proof, state.belief_from_event)
+            && self.can_take_over(answer.host, state)
+        {
+            self.proof = self.prove(answer.host, since, state).map(|at| (answer.host, at));
+        }
+    }
+
+    /// Returns the answer which proves that `standby` has let its chance from `since` on pass.
+    fn prove(&self, standby: Name, since: Position, state: &State) -> Option<Position> {
         let others: Vec<_> = state.observed_hosts().filter(|host| *host != self.victim).collect();
-        let started = state.answers.last_startup(&others, Nanos::MAX);
+        let started = state.answers.last_startup(&others, Nanos::MAX).map(|(at, _)| at.time);
         // The observer of a program answers long before the program has got through its start.
-        let first_request = state.first_requests.get(&answer.host).copied();
-        let ready = started.map(|(at, _)| at.time).max(first_request);
-        let deadline = ready.map_or(since, |at| at.max(since)) + bound(state);
-        if answer.invoked_at.is_some_and(|invoked| invoked.time > deadline) {
-            self.proof.get_or_insert((answer.host, answer.recorded_at));
-        }
+        let ready = started.max(state.first_requests.get(&standby).copied());
+        let chance = Chance {
+            from: Position {
+                time: since.time.max(ready.unwrap_or_default()),
+                ..since
+            },
+            to: Nanos::MAX,
+            conditions: state.faults.now(),
+            majority: Majority {
+                candidates: vec![standby],
+                ..Majority::default()
+            },
+        };
+        let gap = Gap {
+            sign: Sign::Claims,
+            chance: &chance,
+            last: None,
+            next: None,
+        };
+        gap.proof(bound(state), state)?.pop()
     }
 
     fn describe(&self, (standby, answer): (Name, Position), state: &State) -> Fact {
@@ -233,8 +255,9 @@ impl Removal {
                 answer.index
             ),
         ];
-        let key = self.keys.first().filter(|_| state.sources.has_keys);
-        story.extend(key.map(|key| format!("The key {key} had no successor.")));
+        if state.sources.has_keys {
+            story.extend(self.keys.first().map(|key| format!("The key {key} had no successor.")));
+        }
         story.push(NO_FAILOVER.into());
         let now = state.faults.now();
         let is_due = must_fail_over(now.is_dead(victim), state) && self.has_majority(standby, now);
@@ -295,30 +318,29 @@ impl Takeovers {
                 .action
                 .cut_links()
                 .is_some_and(|links| links.to_vec().iter().all(is_between_replicas));
-        let Some(holders) = self
-            .holders
-            .as_ref()
-            .filter(|_| !only_disturbs && !stops_all && !is_unused)
-        else {
+        if only_disturbs || stops_all || is_unused {
             return;
-        };
+        }
+        let holders = self.holders.as_ref().expect("the first event sets them");
         for &victim in &step.targets {
             if let Some(known) = self.open.iter_mut().find(|removal| removal.victim == victim) {
                 known.faults.insert(step.fault, step.action.clone());
                 continue;
             }
             let keys = keys_of(victim, holders, state);
-            let is_semaphore = state.sources.holders > 1 && !state.sources.has_keys;
             let has_data = state.header.plan.deploy.has_clients() && step.action.cut_links().is_none();
             let is_stale = |host: &Name| has_data && state.faults.now().are_separated(victim, *host);
-            let leaders = state.beliefs.leaders().iter().copied();
+            let fellows = match is_semaphore(state) {
+                true => state.beliefs.leaders().iter().copied().collect(),
+                false => Vec::new(),
+            };
             self.open.extend((!keys.is_empty()).then(|| Removal {
                 victim,
                 began,
                 description: step.description.clone(),
                 faults: [(step.fault, step.action.clone())].into(),
                 keys,
-                fellows: leaders.filter(|_| is_semaphore).collect(),
+                fellows,
                 stale: state.observed_hosts().filter(is_stale).collect(),
                 has_exited: false,
                 electorate: state.electorate(),
@@ -362,11 +384,11 @@ impl Checker for Takeovers {
         let mut successor = None;
         for removal in &mut self.open {
             // One host takes only one permit of a semaphore.
-            removal
-                .fellows
-                .extend(successor.filter(|_| state.sources.holders > 1 && !state.sources.has_keys));
+            removal.fellows.extend(successor);
             removal.note_successor(event, state);
-            successor = successor.or(event.body.host().filter(|_| removal.keys.is_empty()));
+            if removal.keys.is_empty() && is_semaphore(state) {
+                successor = successor.or(event.body.host());
+            }
             match (&event.body, event.kind) {
                 (Body::Heal(step), Kind::Invoke) if step.ends_fault() => _ = removal.faults.remove(&step.fault),
                 _ => removal.update(event, holders, state),
@@ -396,12 +418,12 @@ impl Checker for Takeovers {
             [0, _] => "nobody took over while no standby had a majority".into(),
             [n, _] => format!("nobody took over from {}", count(n, "leader", "leaders")),
         };
-        let mut verdict = match self.undecided.filter(|_| found.is_empty()) {
-            Some(host) => Verdict::unknown(
+        let mut verdict = match self.undecided {
+            Some(host) if found.is_empty() => Verdict::unknown(
                 CHECKER.name,
                 format!("nobody took over from {host} before the time limit"),
             ),
-            None => Verdict::new(CHECKER.name, summary, found),
+            _ => Verdict::new(CHECKER.name, summary, found),
         };
         let figures = counts.into_iter().filter(|(_, n)| *n > 0);
         verdict.measurements = figures.map(|(name, n)| figure(name, n as f64, "")).collect();

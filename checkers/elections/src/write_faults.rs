@@ -86,12 +86,17 @@ impl WriteFaults {
             return Outcome::Harm(Box::new(worst));
         }
         let are_refused = late.iter().all(|(own, _)| own.write.outcome == WriteOutcome::Fail);
-        match late.first().filter(|_| are_refused) {
-            None => Outcome::NotTested(format!("no answer shows what became of the late write of {host}")),
-            Some(_) if self.usually_refused.contains(&fault) => Outcome::NotTested(format!(
+        if late.is_empty() || !are_refused {
+            Outcome::NotTested(format!("no answer shows what became of the late write of {host}"))
+        } else if self.usually_refused.contains(&fault) {
+            Outcome::NotTested(format!(
                 "the late write changed nothing, but neither did some writes of {host} before the fault"
-            )),
-            Some((own, _)) => Outcome::Safe(format!("the resource refused the late {} of {host}", own.write.kind)),
+            ))
+        } else {
+            Outcome::Safe(format!(
+                "the resource refused the late {} of {host}",
+                late[0].0.write.kind
+            ))
         }
     }
 

@@ -28,7 +28,7 @@ pub(crate) struct WriteLog {
     pub connections: UnreadConnections,
     receivers: BTreeSet<Name>,
     /// The writes of each job, pattern and database that were not refused.
-    attempts: BTreeMap<(String, usize, Option<String>), Vec<Attempt>>,
+    attempts: BTreeMap<Subject, Vec<Attempt>>,
     /// Whether a receiver has refused the write of a job that it had got before, as with a unique index.
     refuses_repetitions: bool,
     /// Number of writes that were neither accepted nor refused.
@@ -38,7 +38,7 @@ pub(crate) struct WriteLog {
     /// Only if writes show the leaders: when each host sent its last accepted write for each key.
     last_work: BTreeMap<(Name, String), Nanos>,
     /// The times between two such writes that are longer than `idle`.
-    silences: Vec<(Name, Nanos, Nanos)>,
+    silences: Vec<(Name, (Nanos, Nanos))>,
     /// The result of [`Plan::write_idle`], which is too slow for each write.
     idle: Option<Nanos>,
 }
@@ -49,6 +49,13 @@ struct Matches {
     is_undecided: bool,
     /// The groups that have captured a value.
     groups: BTreeSet<&'static str>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Subject {
+    job: String,
+    pattern: usize,
+    database: Option<String>,
 }
 
 /// A write of a job that has taken effect, or that may have.
@@ -124,10 +131,11 @@ impl WriteLog {
         self.receivers.extend(write.to);
         let is_unjudged = write.outcome == WriteOutcome::Info;
         self.unjudged += if is_unjudged { write.count() } else { 0 };
-        let key = write
-            .job
-            .clone()
-            .map(|job| (job, write.pattern, write.database.clone()));
+        let key = write.job.clone().map(|job| Subject {
+            job,
+            pattern: write.pattern,
+            database: write.database.clone(),
+        });
         if write.outcome == WriteOutcome::Fail {
             self.refuses_repetitions |= key.is_some_and(|key| self.attempts.contains_key(&key));
         } else if let Some(key) = key {
@@ -155,7 +163,7 @@ impl WriteLog {
             && let Some(last) = self.last_work.insert((host, key.to_string()), write.sent)
             && write.sent > last + *self.idle.get_or_insert_with(|| plan.write_idle())
         {
-            self.silences.push((host, last, write.sent));
+            self.silences.push((host, (last, write.sent)));
         }
     }
 
@@ -186,7 +194,10 @@ impl WriteLog {
 
     fn doubtful_jobs(&self) -> impl Iterator<Item = (&str, &[Attempt])> {
         let accepted = |all: &[Attempt]| all.iter().filter(|attempt| attempt.unjudged_kind.is_none()).count();
-        let all = self.attempts.iter().map(|((job, ..), all)| (job.as_str(), &all[..]));
+        let all = self
+            .attempts
+            .iter()
+            .map(|(subject, all)| (subject.job.as_str(), &all[..]));
         all.filter(move |(_, all)| all.len() > 1 && accepted(all) < 2)
     }
 
@@ -233,8 +244,8 @@ impl WriteLog {
     fn doubt_about_schemas(&self) -> Option<String> {
         let searches = |all: &[Attempt]| all.iter().any(|attempt| attempt.searches_schemas);
         let mut neighbours = self.attempts.iter().zip(self.attempts.iter().skip(1));
-        let (((job, ..), _), _) = neighbours.find(|((first, of_first), (second, of_second))| {
-            (&first.0, first.1) == (&second.0, second.1) && (searches(of_first) || searches(of_second))
+        let ((Subject { job, .. }, _), _) = neighbours.find(|((first, of_first), (second, of_second))| {
+            (&first.job, first.pattern) == (&second.job, second.pattern) && (searches(of_first) || searches(of_second))
         })?;
         Some(format!(
             "job {job} may have run twice, because its writes have different values of search_path, which can lead to \
@@ -316,7 +327,7 @@ impl WriteLog {
 
     /// Two replicas whose reigns end after each write would never be seen to work at once.
     fn rare_writes(&self, header: &Header, faults: &FaultLog) -> Option<String> {
-        let is_fault_free = |&&(host, from, to): &&(Name, Nanos, Nanos)| {
+        let is_fault_free = |&&(host, (from, to)): &&(Name, (Nanos, Nanos))| {
             let from = from - header.failure_timeout() - REACTION;
             let explains = |fault: &LoggedFault| {
                 let disables = |host| fault.disables(host, &header.hosts);
@@ -325,7 +336,7 @@ impl WriteLog {
             };
             !faults.faults().iter().any(explains)
         };
-        let &(host, from, to) = self.silences.iter().find(is_fault_free)?;
+        let &(host, (from, to)) = self.silences.iter().find(is_fault_free)?;
         Some(format!(
             "without a fault, {} passed between two writes of {host}, but a writer leads only for {}: increase idle \
              in the table observe, or add elected and deposed",

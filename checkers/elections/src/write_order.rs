@@ -31,8 +31,13 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 /// Time by which the signal of an election can follow the first write of the new leader.
 const SIGNAL_LAG: Nanos = Nanos::secs(1);
 
-/// The key, the pattern, the receiver and its database.
-type Resource = (Option<String>, usize, Option<Name>, Option<String>);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Resource {
+    key: Option<String>,
+    pattern: usize,
+    receiver: Option<Name>,
+    database: Option<String>,
+}
 
 #[derive(Default)]
 struct WriteOrder {
@@ -127,7 +132,12 @@ impl Checker for WriteOrder {
         let total = self.outcomes.entry(write.outcome).or_default();
         *total = total.saturating_add(write.count());
         if write.is_work() || (write.is_accepted() && write.token.is_some()) {
-            let resource = (write.key.clone(), write.pattern, write.to, write.database.clone());
+            let resource = Resource {
+                key: write.key.clone(),
+                pattern: write.pattern,
+                receiver: write.to,
+                database: write.database.clone(),
+            };
             self.accepted.entry(resource).or_default().push(Write {
                 host,
                 at: event.position(),
@@ -142,9 +152,12 @@ impl Checker for WriteOrder {
     fn finish(&mut self, state: &State) -> Verdict {
         let mut anomalies = Vec::new();
         let mut decreases = 0;
-        for ((key, ..), writes) in &mut self.accepted {
+        for (Resource { key, .. }, writes) in &mut self.accepted {
             writes.sort_by_key(|write| write.ended);
-            let led = key.as_deref().filter(|_| state.sources.has_keys).unwrap_or_default();
+            let led = match key {
+                Some(key) if state.sources.has_keys => key,
+                _ => "",
+            };
             let elections = self.elections.get(led).map(Vec::as_slice).unwrap_or_default();
             let order = token_order(writes);
             decreases += order.conflicts.iter().filter(|conflict| conflict.is_fall()).count() as u64;

@@ -3,7 +3,8 @@ use crate::Run;
 use crate::text::{format_count, format_duration};
 use crate::timeline::Timeline;
 use splitbrain_analysis::clients::ClientLog;
-use splitbrain_analysis::fault_log::{FailoverGroup, FaultLog};
+use splitbrain_analysis::fault_log::FaultLog;
+use splitbrain_analysis::timeline::FailoverGroup;
 use splitbrain_core::Nanos;
 use splitbrain_core::plan::Subject;
 

@@ -70,7 +70,7 @@ impl Fault for StepFault {
 /// Returns when the fault of a step ends, if nothing more happens. It waits for its request, and `lasting` counts from
 /// there. A worker needs time to end its turn, so in a pool, a hold outlasts the rival by a third of `lasting`.
 pub(crate) fn end_of_step(catch: &StepCatch, lasting: Nanos, recovery_timeout: Nanos, is_pool: bool) -> Nanos {
-    let Some((_, caught, _)) = catch.caught else {
+    let Some(caught) = catch.caught.as_ref().map(|caught| caught.at) else {
         return catch.injected + lasting.max(Nanos(recovery_timeout.0 / 2));
     };
     let end = caught.time + lasting;

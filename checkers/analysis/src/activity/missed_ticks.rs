@@ -26,9 +26,12 @@ pub struct KeyTicks {
 
 /// Returns the difference between most neighbours of the ascending `keys`.
 fn step(keys: &[u64]) -> Option<u64> {
+    if keys.len() < MIN_KEYS {
+        return None;
+    }
     let mut steps: Vec<_> = keys.windows(2).map(|pair| pair[1] - pair[0]).collect();
     steps.sort_unstable();
-    let step = *steps.get(steps.len() / 2).filter(|_| keys.len() >= MIN_KEYS)?;
+    let step = steps[steps.len() / 2];
     (steps.iter().filter(|other| **other == step).count() * 2 > steps.len()).then_some(step)
 }
 
@@ -37,7 +40,10 @@ pub fn missing_rows<'a>(keys: impl Iterator<Item = &'a str>) -> Option<u64> {
     let mut keys = keys.map(tick).collect::<Option<Vec<_>>>()?;
     keys.sort_unstable();
     keys.dedup();
-    let step = step(&keys).filter(|_| keys.len() > MIN_KEYS)?;
+    if keys.len() <= MIN_KEYS {
+        return None;
+    }
+    let step = step(&keys)?;
     Some(
         keys.windows(2)
             .map(|pair| ((pair[1] - pair[0]) / step).saturating_sub(1))
@@ -104,7 +110,7 @@ fn tick(key: &str) -> Option<u64> {
                 .any(|digit| digit != '0')
         })
     };
-    let whole = |length: usize| key.get(..length).filter(|_| !has_fraction(length));
+    let whole = |length: usize| if has_fraction(length) { None } else { key.get(..length) };
     key.parse()
         .ok()
         .or_else(|| seconds(whole(19)?))

@@ -15,7 +15,7 @@ mod work;
 pub use jobs::{JobLog, JobRun, Runs};
 pub use missed_ticks::{KeyTicks, missing_rows};
 pub use rhythm::{Act, Rhythm};
-pub use turns::{Change, Mark, Turn, TurnLog, TurnWrite};
+pub use turns::{Change, KeyTurns, Mark, Turn, TurnLog, TurnWrite};
 pub use work::{Line, Shift, WorkLog};
 
 use crate::fault_log::FaultLog;
@@ -70,7 +70,7 @@ impl Activity {
             }
             (Body::Observe { host, answer }, kind, Process::Client(client)) => {
                 // The runner itself records `info` after a timeout.
-                let Some(invoked) = self.requests.remove(&client).filter(|_| kind != Kind::Info) else {
+                let (Some(invoked), false) = (self.requests.remove(&client), kind == Kind::Info) else {
                     return;
                 };
                 let leads = answer.is_some_and(|status| status.role == Role::Leader && status.reign.is_some());

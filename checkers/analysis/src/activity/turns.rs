@@ -9,6 +9,7 @@
 //! without a write.
 
 use crate::grants::{Grant, GrantLog};
+use crate::steps::CaughtRequest;
 use crate::steps::CaughtSteps;
 use splitbrain_core::event::Position;
 use splitbrain_core::sources::{Sources, has_key_group};
@@ -108,6 +109,16 @@ impl Turn {
     }
 }
 
+/// The turns of one key.
+pub struct KeyTurns<'a> {
+    /// The key, or `""` in a run without keys.
+    pub key: &'a str,
+    /// The turns.
+    pub turns: Vec<Turn>,
+    /// Whether the run could show a begin of them.
+    pub has_begins: bool,
+}
+
 /// The begins and the ends of all replicas, for each key. A run without keys has the key `""`.
 #[derive(Default)]
 pub struct TurnLog {
@@ -196,7 +207,7 @@ impl TurnLog {
                     step: step.step.clone(),
                 });
             }
-            Body::Job { key, line, .. } => (Some(key).filter(|_| self.has_line_keys), mark(line, None), None),
+            Body::Job { key, line, .. } => (self.has_line_keys.then_some(key), mark(line, None), None),
             Body::Wrote(_, write) => {
                 let end = Mark {
                     order: write.order,
@@ -228,7 +239,7 @@ impl TurnLog {
                     database: write.database.clone(),
                 }),
                 is_beat: self.sources.started_job(&event.body).is_some(),
-                step: step.filter(|_| committed.is_none()),
+                step: if committed.is_none() { step } else { None },
                 since: Nanos::ZERO,
                 since_of_key: Nanos::ZERO,
             });
@@ -275,8 +286,8 @@ impl TurnLog {
             .max_by_key(|change| change.sent)
     }
 
-    /// Returns the turns of each key in the order of their ends, and whether the run could show a begin of them.
-    pub fn turns(&self, caught: &CaughtSteps, grants: &GrantLog) -> impl Iterator<Item = (&str, Vec<Turn>, bool)> {
+    /// Returns the turns of each key in the order of their ends.
+    pub fn turns(&self, caught: &CaughtSteps, grants: &GrantLog) -> impl Iterator<Item = KeyTurns<'_>> {
         let mut held = BTreeMap::<Name, Vec<&Grant>>::new();
         for (holder, grant) in grants.grants().iter().filter_map(|grant| Some((grant.holder?, grant))) {
             held.entry(holder).or_default().push(grant);
@@ -284,7 +295,7 @@ impl TurnLog {
         self.ends.iter().map(move |(key, ends)| {
             let mut turns = ends.clone();
             turns.sort_by_key(|turn| turn.end.earliest);
-            let guard = guard(&turns, &held).filter(|_| !self.has_begins);
+            let guard = if self.has_begins { None } else { guard(&turns, &held) };
             let mut used = BTreeSet::new();
             // For each host: when its latest turn began, when the one before has ended, and its last effect.
             let mut latest = BTreeMap::<Name, [Nanos; 3]>::new();
@@ -315,13 +326,17 @@ impl TurnLog {
                     used.extend(begin.as_ref().map(|begin| begin.at));
                     *ended = turn.end.latest;
                 }
-                turn.begin = begin.filter(|_| !self.incomplete.contains(&turn.host));
+                turn.begin = if self.incomplete.contains(&turn.host) {
+                    None
+                } else {
+                    begin
+                };
                 turn.sent = self.commit_of(turn).unwrap_or(turn.sent);
                 turn.end.earliest = turn.end.earliest.max(release_of(turn, caught).unwrap_or_default());
             }
             turns.sort_by_key(|turn| turn.end.earliest);
-            let is_judged = guard.is_some() || turns.iter().any(|turn| turn.begin.is_some());
-            (key.as_str(), turns, is_judged)
+            let has_begins = guard.is_some() || turns.iter().any(|turn| turn.begin.is_some());
+            KeyTurns { key, turns, has_begins }
         })
     }
 }
@@ -370,7 +385,7 @@ fn release_of(turn: &Turn, caught: &CaughtSteps) -> Option<Nanos> {
         .values()
         .filter(|catch| catch.fault.disturbance == Disturbance::LateRequest);
     let releases = holds.filter_map(|catch| {
-        let (host, _, step) = catch.caught.as_ref()?;
+        let CaughtRequest { host, step, .. } = catch.caught.as_ref()?;
         let released = catch.released?.time;
         let during = turn.end.earliest..=turn.end.latest;
         let is_own = *host == turn.host && step.is_work && !turn.end.is_line;

@@ -86,16 +86,20 @@ impl Loss<'_> {
     }
 }
 
-pub(super) fn group_losses<'a>(mut lost: Vec<(&'a Operation, Option<Name>, &'a Contents)>) -> Vec<Loss<'a>> {
-    lost.sort_by_key(|(write, server, read)| (*server, read.event, write.end));
-    let groups = lost.chunk_by(|a, b| (a.1, a.2.event) == (b.1, b.2.event) && b.0.end - a.0.end < MAX_PAUSE_IN_LOSS);
-    let mut losses: Vec<_> = groups
-        .map(|group| Loss {
-            server: group[0].1,
-            writes: group.iter().map(|(write, ..)| *write).collect(),
-            read: group[0].2,
-        })
-        .collect();
+/// Merges losses of single writes that follow each other.
+pub(super) fn group_losses(mut lost: Vec<Loss<'_>>) -> Vec<Loss<'_>> {
+    lost.sort_by_key(|loss| (loss.server, loss.read.event, loss.writes[0].end));
+    let mut losses = Vec::<Loss>::new();
+    for loss in lost {
+        let is_continued = |last: &&mut Loss| {
+            let pause = loss.writes[0].end - last.writes[last.writes.len() - 1].end;
+            (last.server, last.read.event) == (loss.server, loss.read.event) && pause < MAX_PAUSE_IN_LOSS
+        };
+        match losses.last_mut().filter(is_continued) {
+            Some(last) => last.writes.extend(loss.writes),
+            None => losses.push(loss),
+        }
+    }
     losses.sort_by_key(Loss::period);
     losses
 }

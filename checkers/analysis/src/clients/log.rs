@@ -133,7 +133,7 @@ impl ClientLog {
         let process = self.processes.entry(host).or_default();
         process.clock.synchronize(batch, event.time);
         let bounds = |begin, end| (process.clock.earliest(begin), process.clock.latest(end).min(event.time));
-        let fault_free_from = self.judged_from.filter(|_| !self.has_seen_fault);
+        let fault_free_from = if self.has_seen_fault { None } else { self.judged_from };
         for group in &batch.groups {
             let source = self.sources.len() as u32;
             let server = group.server;
@@ -157,7 +157,10 @@ impl ClientLog {
                     writer.writes.push(self.operations.len() as u32);
                 }
                 let is_fault_free = fault_free_from.is_some_and(|from| operation.begin > from);
-                if let Some(server) = server.filter(|_| is_fault_free && operation.is_acknowledged()) {
+                if is_fault_free
+                    && operation.is_acknowledged()
+                    && let Some(server) = server
+                {
                     let span = self
                         .fault_free_writes
                         .entry(server)
@@ -287,7 +290,11 @@ impl ClientLog {
             let read = writable
                 .iter()
                 .find(|read| write.end < read.began && !read.contains(write.value))?;
-            Some((write, self.source(write).server, *read))
+            Some(Loss {
+                server: self.source(write).server,
+                writes: vec![write],
+                read,
+            })
         });
         contents::group_losses(lost.collect())
     }

@@ -428,9 +428,9 @@ impl<'a> Selection<'a> {
             _ => {}
         }
         for cursor in &mut self.hosts {
-            cursor
-                .claim
-                .take_if(|_| event.killed_or_exited_hosts().contains(&cursor.host));
+            if event.killed_or_exited_hosts().contains(&cursor.host) {
+                cursor.claim = None;
+            }
         }
     }
 

@@ -32,11 +32,18 @@ pub struct Holders {
     started: BTreeSet<Name>,
 }
 
+#[derive(Clone, Debug)]
+struct Holder {
+    host: Name,
+    claim: Claim,
+    elected: Position,
+}
+
 #[derive(Clone, Debug, Default)]
 struct Key {
     is_declared: bool,
     /// The hosts that lead, in the order of their elections.
-    holders: Vec<(Name, Claim, Position)>,
+    holders: Vec<Holder>,
     reigns: u64,
     releases: u64,
     /// Whether the last change was a release.
@@ -124,7 +131,7 @@ impl Holders {
         for ended in started.iter().chain(event.killed_or_exited_hosts()) {
             self.started.remove(ended);
             for key in self.keys.values_mut() {
-                if key.holders.extract_if(.., |(host, ..)| host == ended).count() > 0 {
+                if key.holders.extract_if(.., |holder| holder.host == *ended).count() > 0 {
                     key.was_released = false;
                     key.last_change = at.time;
                 }
@@ -141,8 +148,12 @@ impl Holders {
                 reign,
             } if self.keys.len() < MAX_KEYS || self.keys.contains_key(name) => {
                 let key = self.keys.entry(name.to_string()).or_default();
-                key.holders.retain(|(holder, ..)| *holder != host);
-                key.holders.push((host, Claim { reign, epoch, token }, at));
+                key.holders.retain(|holder| holder.host != host);
+                key.holders.push(Holder {
+                    host,
+                    claim: Claim { reign, epoch, token },
+                    elected: at,
+                });
                 key.reigns += 1;
                 key.was_released = false;
                 key.last_election = Some(at.time);
@@ -151,9 +162,9 @@ impl Holders {
             Body::Elected { .. } => self.has_too_many_keys = true,
             Body::Deposed { host, reign, .. } => {
                 let Some(key) = self.keys.get_mut(name) else { return };
-                let is_ended = |(holder, claim, _): &(Name, Claim, Position)| (*holder, claim.reign) == (host, reign);
+                let is_ended = |holder: &Holder| (holder.host, holder.claim.reign) == (host, reign);
                 if let Some(n) = key.holders.iter().position(is_ended) {
-                    key.was_released = self.last_fault < Some(key.holders.remove(n).2);
+                    key.was_released = self.last_fault < Some(key.holders.remove(n).elected);
                     key.releases += u64::from(key.was_released);
                     key.last_change = at.time;
                 }
@@ -165,7 +176,7 @@ impl Holders {
     /// Returns the hosts that lead `key`, in the order of their elections.
     pub fn of(&self, key: &str) -> impl Iterator<Item = (Name, Claim)> {
         let holders = self.keys.get(key).into_iter().flat_map(|key| &key.holders);
-        holders.map(|(host, claim, _)| (*host, *claim))
+        holders.map(|holder| (holder.host, holder.claim))
     }
 
     /// Returns the one of `hosts` that has started a job last. With a schedule, the renewal of a lease counts too.
@@ -186,7 +197,7 @@ impl Holders {
 
     /// Returns the keys that the plan lists.
     pub fn declared_keys(&self) -> impl Iterator<Item = &str> {
-        let keys = self.keys.iter().take_while(|_| self.has_declared_keys);
+        let keys = self.has_declared_keys.then_some(&self.keys).into_iter().flatten();
         keys.filter(|(_, key)| key.is_declared).map(|(name, _)| name.as_str())
     }
 

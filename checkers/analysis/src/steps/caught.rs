@@ -6,6 +6,17 @@ use splitbrain_core::steps::{Disturbance, StepEvent, StepFault};
 use splitbrain_core::{Body, Event, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A request that a fault has caught.
+#[derive(Clone, Debug)]
+pub struct CaughtRequest {
+    /// Its sender.
+    pub host: Name,
+    /// The first event that shows it.
+    pub at: Position,
+    /// The request.
+    pub step: StepEvent,
+}
+
 /// The course of one fault.
 #[derive(Clone, Debug)]
 pub struct StepCatch {
@@ -14,7 +25,7 @@ pub struct StepCatch {
     /// Time of the request for the injection.
     pub injected: Nanos,
     /// The first request that any target has sent. It has its outcome once that is known.
-    pub caught: Option<(Name, Position, StepEvent)>,
+    pub caught: Option<CaughtRequest>,
     /// The first other host that was elected, began work or, in a pool, passed the step. After a stop, the victim.
     pub passed: Option<(Name, Position)>,
     /// The request for the healing. Nothing that was held has arrived before it.
@@ -31,12 +42,12 @@ pub struct StepCatch {
 impl StepCatch {
     /// Returns the host whose request was caught.
     pub fn host(&self) -> Option<Name> {
-        self.caught.as_ref().map(|(host, ..)| *host)
+        self.caught.as_ref().map(|caught| caught.host)
     }
 
     /// Returns how long a request or its answer has waited.
     pub fn hold(&self) -> Option<Nanos> {
-        let (_, caught, _) = self.caught.as_ref()?;
+        let CaughtRequest { at: caught, .. } = self.caught.as_ref()?;
         self.fault
             .disturbance
             .is_hold()
@@ -56,13 +67,25 @@ impl StepCatch {
             let first = self.first_changes.entry(*host).or_insert(step.sent);
             *first = step.sent.min(*first);
         }
-        self.is_of_lock = self.caught.as_ref().is_some_and(|(host, _, request)| {
-            request.reads && self.first_changes.get(host).is_none_or(|first| request.sent <= *first)
-        });
+        self.is_of_lock = self.caught.as_ref().is_some_and(
+            |CaughtRequest {
+                 host, step: request, ..
+             }| {
+                request.reads && self.first_changes.get(host).is_none_or(|first| request.sent <= *first)
+            },
+        );
     }
 
     fn follow(&mut self, event: &Event, sources: Sources) {
-        let (Some((own, since, request)), None) = (&self.caught, self.released) else {
+        let (
+            Some(CaughtRequest {
+                host: own,
+                at: since,
+                step: request,
+            }),
+            None,
+        ) = (&self.caught, self.released)
+        else {
             return;
         };
         let passer = match &event.body {
@@ -126,10 +149,14 @@ impl CaughtSteps {
             match &event.body {
                 // The outcome of a late answer is known before the gate reports its catch.
                 Body::StepCaught(host, step) | Body::Step(host, step) if step.fault == Some(*id) => {
-                    let first = || (*host, event.position(), StepEvent::clone(step));
-                    let (own, _, request) = catch.caught.get_or_insert_with(first);
-                    if own == host && matches!(event.body, Body::Step(..)) {
-                        request.clone_from(step);
+                    let first = || CaughtRequest {
+                        host: *host,
+                        at: event.position(),
+                        step: StepEvent::clone(step),
+                    };
+                    let caught = catch.caught.get_or_insert_with(first);
+                    if caught.host == *host && matches!(event.body, Body::Step(..)) {
+                        caught.step.clone_from(step);
                     }
                 }
                 Body::Heal(step) if step.fault == *id && step.ends_fault() => {

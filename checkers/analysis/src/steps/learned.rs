@@ -10,6 +10,7 @@ use splitbrain_core::steps::{StepEvent, WATCH};
 use splitbrain_core::writes::{WriteOutcome, WriteProtocol};
 use splitbrain_core::{Action, Body, Event, Header, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// When a replica sends a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,8 +109,8 @@ struct Moments {
     has_turns: bool,
     /// The elections and the jobs of each host.
     wins: BTreeMap<Name, Vec<Nanos>>,
-    /// Each SIGTERM, with the next start of its host.
-    shutdowns: Vec<(Name, Nanos, Nanos)>,
+    /// Each SIGTERM, until the next start of its host.
+    shutdowns: Vec<(Name, Range<Nanos>)>,
     steps: BTreeMap<Name, Vec<StepEvent>>,
 }
 
@@ -132,11 +133,11 @@ impl Moments {
             Body::Phase { phase } if *phase == RunPhase::Faults => self.faults_began = Some(event.time),
             Body::Fault(step) if event.kind == Kind::Invoke && matches!(step.action, Action::Terminate { .. }) => {
                 self.shutdowns
-                    .extend(step.targets.iter().map(|host| (*host, event.time, Nanos::MAX)));
+                    .extend(step.targets.iter().map(|host| (*host, event.time..Nanos::MAX)));
             }
             Body::Started { host, .. } => {
                 let own = self.shutdowns.iter_mut().filter(|shutdown| shutdown.0 == *host);
-                own.for_each(|(.., end)| *end = event.time.min(*end));
+                own.for_each(|(_, period)| period.end = event.time.min(period.end));
             }
             _ => {}
         }
@@ -158,9 +159,9 @@ impl Moments {
         };
         let is_ready = self.ready.get(&host).is_none_or(|ready| *ready <= time);
         let mut shutdowns = self.shutdowns.iter();
-        match shutdowns.find(|(own, from, to)| *own == host && (*from..*to).contains(&time)) {
+        match shutdowns.find(|(own, period)| *own == host && period.contains(&time)) {
             _ if self.sources.cadence == Cadence::Once => is_ready.then_some(Situation::FirstStart),
-            Some((_, from, _)) => (is_single && leads(*from)).then_some(Situation::Shutdown),
+            Some((_, period)) => (is_single && leads(period.start)).then_some(Situation::Shutdown),
             None if is_ready && !is_single && self.wins.values().flatten().any(|win| *win <= time + timeout) => {
                 Some(Situation::Job)
             }

@@ -2,7 +2,7 @@
 mod caught;
 mod learned;
 
-pub use caught::{CaughtSteps, StepCatch};
+pub use caught::{CaughtRequest, CaughtSteps, StepCatch};
 pub use learned::{Learned, Seen, Situation, second_change};
 
 use splitbrain_core::sources::Sources;

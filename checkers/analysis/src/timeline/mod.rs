@@ -3,9 +3,13 @@
 mod chances;
 mod conditions;
 mod effects;
+mod failovers;
 mod impacts;
+mod periods;
 
 pub use chances::{Answers, Chance, ConditionLog};
 pub use conditions::{Conditions, Electorate, Majority};
 pub use effects::Effect;
+pub use failovers::FailoverGroup;
 pub use impacts::{Impact, Impacts, Place, REACTION, notice_time};
+pub use periods::reaches_majority;

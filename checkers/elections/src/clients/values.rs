@@ -93,7 +93,11 @@ fn judge_values(state: &State) -> Verdict {
     let client = state.header.plan.deploy.client.as_ref();
     // A template or a command of the plan can also pick up numbers that are no values of this run.
     let has_driver = client.is_some_and(|client| client.read.is_none() && client.get.is_none());
-    let invented = describe(state, &foreign, "that nobody wrote").filter(|_| has_driver);
+    let invented = if has_driver {
+        describe(state, &foreign, "that nobody wrote")
+    } else {
+        None
+    };
     let anomalies: Vec<_> = invented
         .into_iter()
         .chain(describe(state, &rejected, "whose write was rejected"))

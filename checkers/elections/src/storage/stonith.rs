@@ -151,7 +151,9 @@ impl Checker for Stonith {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        if let Some(why) = self.unknown_reason(state).filter(|_| self.findings.is_empty()) {
+        if self.findings.is_empty()
+            && let Some(why) = self.unknown_reason(state)
+        {
             return Verdict::unknown(STONITH.name, why);
         }
         let longest_wait = self.longest_wait(state);

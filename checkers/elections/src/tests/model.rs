@@ -363,7 +363,7 @@ impl Model {
     }
 
     fn write(&mut self, host: usize) {
-        let Some(lead) = self.hosts[host].lead.filter(|_| self.now > self.hosts[host].ready) else {
+        let (Some(lead), true) = (self.hosts[host].lead, self.now > self.hosts[host].ready) else {
             return;
         };
         self.clients += 1;
@@ -428,7 +428,7 @@ impl Model {
             self.put(self.storage_said, storage, Kind::Info, line);
             if sent.answered {
                 let seq = self.seq;
-                if let Some(lead) = self.hosts[sent.host].lead.as_mut().filter(|_| accepted) {
+                if accepted && let Some(lead) = &mut self.hosts[sent.host].lead {
                     lead.base = lead.base.max(seq);
                 }
                 let at = now + 1 + self.chance.below(DELAY);

@@ -39,7 +39,7 @@ pub(super) struct Loss<'a> {
     regained: Nanos,
 }
 
-/// The ends of the locks of a run that has faults, in the order of their events.
+/// The ends of the locks of a run, in the order of their events.
 pub(super) struct LostLocks<'a> {
     losses: Vec<Loss<'a>>,
     /// Longest time between the bounds of a loss.
@@ -71,8 +71,7 @@ impl<'a> LostLocks<'a> {
     pub fn of(state: &'a State) -> LostLocks<'a> {
         let mut next_grants = BTreeMap::new();
         let mut losses = Vec::new();
-        let grants = state.grants.grants().iter().rev();
-        for grant in grants.filter(|_| !state.fault_log.faults().is_empty()) {
+        for grant in state.grants.grants().iter().rev() {
             let granted = grant.from().time - grant.events[0].1.age;
             let next = next_grants.insert((grant.server, grant.key(), grant.holder), granted);
             let Some(at) = grant.closed else { continue };
@@ -88,7 +87,7 @@ impl<'a> LostLocks<'a> {
                 change: end.map_or(LockChange::Ended, |end| end.change),
                 granted,
                 lease: ttl.unwrap_or(state.header.failure_timeout()),
-                regained: next.filter(|_| grant.holder.is_some()).unwrap_or(Nanos::MAX),
+                regained: grant.holder.and(next).unwrap_or(Nanos::MAX),
             });
         }
         losses.sort_by_key(|loss| loss.at);
@@ -133,10 +132,10 @@ impl<'a> LostLocks<'a> {
     /// Returns the lock that the requests of `turn` show, if it has run out and no witness can know it.
     fn unseen(&self, turn: &Turn) -> Option<Loss<'a>> {
         let lease = self.state.header.failure_timeout();
-        let log = self.state.activity.turns.as_ref();
-        let change = log
-            .filter(|_| (turn.end.latest - turn.since) * 5 > lease * 3)?
-            .change_before(turn)?;
+        if (turn.end.latest - turn.since) * 5 <= lease * 3 {
+            return None;
+        }
+        let change = self.state.activity.turns.as_ref()?.change_before(turn)?;
         let mut grants = self.state.grants.grants().iter();
         grants.all(|grant| Some(grant.server) != change.to).then_some(Loss {
             name: &change.step,
@@ -155,7 +154,7 @@ impl<'a> LostLocks<'a> {
     fn has_ended(&self, fault: &LoggedFault, loss: &Loss, turn: &Turn) -> bool {
         let catch = fault.id.and_then(|id| self.state.caught_steps.0.get(&id));
         let from = match catch.map(|catch| &catch.caught) {
-            Some(Some((host, at, _))) if *host == turn.host => at.time - LAG,
+            Some(Some(caught)) if caught.host == turn.host => caught.at.time - LAG,
             Some(_) => return false,
             None => fault.from,
         };

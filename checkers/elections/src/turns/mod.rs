@@ -10,13 +10,15 @@ mod lost_locks;
 mod overlaps;
 
 use crate::checker::{AtEnd, CheckerInfo};
+use crate::excuses::admits;
 use crate::facts::fact;
 use crate::figures::figure;
-use crate::findings::{Findings, count};
+use crate::findings::count;
 use crate::state::State;
 use crate::table::Kind;
 use lost_locks::LostLocks;
-use splitbrain_analysis::activity::Turn;
+use splitbrain_analysis::activity::{KeyTurns, Turn};
+use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_analysis::timeline::Impact;
 use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{Guarantee, Nanos, Validity, Verdict};
@@ -35,8 +37,7 @@ pub(crate) const PERIOD: CheckerInfo = CheckerInfo {
     new: || Box::new(AtEnd(period)),
 };
 
-/// Returns the turns of each key, and whether their overlaps can be judged.
-fn turns_of(state: &State) -> impl Iterator<Item = (&str, Vec<Turn>, bool)> {
+fn turns_of(state: &State) -> impl Iterator<Item = KeyTurns<'_>> {
     let logs = state.activity.turns.iter();
     logs.flat_map(|log| log.turns(&state.caught_steps, &state.grants))
 }
@@ -67,7 +68,7 @@ fn alone(state: &State) -> Verdict {
     let locks = LostLocks::of(state);
     let mut found = overlaps::Found::default();
     let mut judged = 0;
-    for (key, turns, _) in turns_of(state).filter(|(.., is_judged)| *is_judged) {
+    for KeyTurns { key, turns, .. } in turns_of(state).filter(|own| own.has_begins) {
         judged += turns.iter().filter(|turn| turn.outcome() == WriteOutcome::Ok).count() as u64;
         found.search(key, &turns, &locks, state);
     }
@@ -81,8 +82,10 @@ fn alone(state: &State) -> Verdict {
                 "{broken} of {} overlapped with another one",
                 count(judged, "turn", "turns")
             );
-            let mut verdict = found.findings.verdict(ALONE.name, state, summary);
-            if let Some(doubt) = found.doubt.filter(|_| verdict.validity != Validity::Invalid) {
+            let mut verdict = Verdict::new(ALONE.name, summary, found.anomalies);
+            if verdict.validity != Validity::Invalid
+                && let Some(doubt) = found.doubt
+            {
                 verdict.validity = Validity::Unknown;
                 verdict.summary = doubt;
             }
@@ -101,27 +104,27 @@ fn alone(state: &State) -> Verdict {
     state.no_evidence_verdict(ALONE.name, Guarantee::ExclusiveWork, &why)
 }
 
-/// Returns `true` if a fault is large enough to explain that `next` follows `first` too soon by `earliness`.
-fn is_disturbed(first: &Turn, next: &Turn, earliness: Nanos, state: &State) -> bool {
+/// Returns a fault that is large enough to explain that `next` follows `first` too soon by `earliness`.
+fn disturbance<'a>(first: &Turn, next: &Turn, earliness: Nanos, state: &'a State) -> Option<&'a LoggedFault> {
     let from = first.end.earliest;
     let period = state.header.plan.deploy.period.unwrap_or_default();
     let explains = |Impact { fault, .. }: &Impact| {
         // A replica that starts again must wait for its turn, unless the kill has broken off its previous one.
         let is_restart = fault.kills() && !fault.action.hosts().iter().any(|host| state.impacts().is_server(*host));
         let breaks_off = from <= fault.to && fault.action.hosts().contains(&first.host);
-        fault.size() >= earliness && fault.is_noticeable(&state.header) && (!is_restart || breaks_off)
+        fault.size() >= earliness && admits(state, Guarantee::Period, fault) && (!is_restart || breaks_off)
     };
     // Each replica takes its turns alone, so a link between two of them is on no path.
     let impacts = |replica| state.impacts().on(&[replica], from - period, next.end.latest);
-    state.observed_hosts().flat_map(impacts).any(|impact| explains(&impact))
+    Some(state.observed_hosts().flat_map(impacts).find(explains)?.fault)
 }
 
 fn period(state: &State) -> Verdict {
     let period = state.header.plan.deploy.period.unwrap_or_default();
-    let mut findings = Findings::default();
+    let mut early = Vec::new();
     let mut gaps = 0;
     let mut of_one_host = 0;
-    for (key, mut turns, _) in turns_of(state) {
+    for KeyTurns { key, mut turns, .. } in turns_of(state) {
         turns.retain(|turn| turn.is_beat && turn.outcome() == WriteOutcome::Ok);
         let mut lateness = Nanos::ZERO;
         for (first, next) in turns.iter().zip(turns.iter().skip(1)) {
@@ -141,12 +144,12 @@ fn period(state: &State) -> Verdict {
             let evidence = [first.end.at, next.end.at];
             let found = fact(Guarantee::Period, of_key(key, title), story, &evidence, &[host, other]);
             of_one_host += u64::from(host == other);
-            findings.add(
-                match catches_up || is_disturbed(first, next, Nanos(period.0 / 2) - gap, state) {
-                    true => found.of_kind(Kind::DisturbedTurn),
-                    false => found,
-                },
-            );
+            let found = if catches_up {
+                found.of_kind(Kind::CatchUp)
+            } else {
+                found
+            };
+            early.push(found.judge_caused_by(disturbance(first, next, Nanos(period.0 / 2) - gap, state), state));
         }
     }
     if gaps == 0 {
@@ -161,10 +164,6 @@ fn period(state: &State) -> Verdict {
         );
         return Verdict::unknown(PERIOD.name, why);
     }
-    let summary = format!(
-        "{} of {} came too early",
-        findings.anomaly_count(),
-        count(gaps + 1, "turn", "turns")
-    );
-    findings.verdict(PERIOD.name, state, summary)
+    let summary = format!("{} of {} came too early", early.len(), count(gaps + 1, "turn", "turns"));
+    Verdict::new(PERIOD.name, summary, early)
 }

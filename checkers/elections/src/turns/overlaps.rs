@@ -10,15 +10,15 @@
 //! the verdict unknown, unless it would have an excuse.
 use super::lost_locks::{LostLocks, lingers_until};
 use super::{of_key, tell_end};
+use crate::excuses::admits;
 use crate::facts::{Fact, fact, name_of};
-use crate::findings::Findings;
 use crate::overlap::{Span, crowds};
 use crate::state::State;
 use crate::table::Kind;
 use splitbrain_analysis::activity::{Mark, Turn};
 use splitbrain_core::witness::DefaultReads;
 use splitbrain_core::writes::{WriteChange, WriteOutcome, WriteProtocol};
-use splitbrain_core::{Guarantee, Nanos};
+use splitbrain_core::{Anomaly, Guarantee, Nanos};
 
 /// Time in which a server that no fault delays begins to execute a request.
 const ARRIVAL: Nanos = Nanos::millis(20);
@@ -36,7 +36,7 @@ struct Opening<'a> {
 /// The overlaps of all keys.
 #[derive(Default)]
 pub(super) struct Found {
-    pub findings: Findings,
+    pub anomalies: Vec<Anomaly>,
     /// Number of the turns with a proven overlap.
     pub proven: u64,
     /// The first reason why the verdict cannot be valid.
@@ -97,7 +97,9 @@ fn possible_span<'a>(key: &str, turn: &'a Turn, locks: &LostLocks, state: &State
         return (turn.outcome() == WriteOutcome::Ok).then_some(span);
     }
     let snapshot = turn.begin.as_ref().and_then(|begin| snapshot_of(begin, state));
-    if let Some(((sent, _), is_known)) = snapshot.filter(|_| ignores_snapshot(turn)) {
+    if ignores_snapshot(turn)
+        && let Some(((sent, _), is_known)) = snapshot
+    {
         span.from = sent;
         span.doubt = Some(match is_known {
             true => "a transaction may have taken its snapshot before it had the lock: use READ COMMITTED",
@@ -146,11 +148,11 @@ fn tell_begin(turn: &Turn, state: &State) -> Option<String> {
     let Turn { host, begin, .. } = turn;
     let begin @ Mark { text, at, latest, .. } = begin.as_ref()?;
     let index = at.index;
-    let snapshot = snapshot_of(begin, state).filter(|_| ignores_snapshot(turn));
+    let snapshot = snapshot_of(begin, state);
     Some(match (state.header.plan.deploy.begin_pattern(), snapshot) {
         (None, _) => format!("{host} got the lock '{text}' (#{index})."),
         _ if begin.is_line => format!("{host} began its turn with the line '{text}' (#{index})."),
-        (_, Some(((sent, _), _))) => format!(
+        (_, Some(((sent, _), _))) if ignores_snapshot(turn) => format!(
             "{host} began its turn with {text} (#{index}), which read the snapshot of an earlier request at {sent:#}."
         ),
         _ => format!("{host} began its turn with {text}, which was answered by {latest:#} (#{index})."),
@@ -209,11 +211,10 @@ impl Found {
     fn add(&mut self, key: &str, pair: &[Opening; 2], locks: &LostLocks, state: &State) -> bool {
         let [own, other] = pair.map(|span| span.turn);
         let mut found = describe(key, pair, state);
-        let promise = state.header.plan.deploy.promises.get(&Guarantee::ExclusiveWork);
-        let is_excuse = |kind| promise.is_none_or(|holds| holds.0.excludes(kind));
+        let is_admitted = |fault| admits(state, Guarantee::ExclusiveWork, fault);
         let lost = [(own, other), (other, own)].into_iter().find_map(|(turn, rival)| {
             let (loss, fault) = locks.during(key, turn, rival.end.latest)?;
-            is_excuse(fault.kind).then_some((turn.host, loss, fault))
+            is_admitted(fault).then_some((turn.host, loss, fault))
         });
         if let Some((host, loss, fault)) = lost {
             let end = format!(
@@ -224,16 +225,16 @@ impl Found {
             if let Err(place) = found.evidence.binary_search(&loss.at.index) {
                 found.evidence.insert(place, loss.at.index);
             }
-            self.findings.add(found.excused_by(fault).of_kind(Kind::LongTurn));
+            self.anomalies.push(found.judge_caused_by(Some(fault), state));
             return false;
         }
         let unseen = [own, other].into_iter().find_map(|turn| locks.doubt(turn));
-        let unseen = unseen.filter(|fault| is_excuse(fault.kind)).map(|fault| {
+        let unseen = unseen.filter(|fault| is_admitted(fault)).map(|fault| {
             let fault = name_of(fault);
             format!("no witness shows whether {fault} has ended a lock: see `splitbrain man witness`")
         });
         let Some(why) = pair[0].doubt.or(pair[1].doubt).map(String::from).or(unseen) else {
-            self.findings.add(found);
+            self.anomalies.push(found.judge_caused_by(None, state));
             return true;
         };
         let [own, other] = [own, other].map(|turn| turn.end.at.index);

@@ -17,7 +17,7 @@ use crate::excuses::{self, Part};
 use crate::figures::figure;
 use crate::findings::count;
 use crate::lock_promises::MARGIN;
-use crate::overlap::Rivals;
+use crate::overlap::{Rivals, Span, crowds};
 use crate::state::State;
 use crate::story::{Sentence, sentence, tell};
 use crate::table::Kind;
@@ -85,33 +85,81 @@ fn has_led_in(hold: &Hold, state: &State) -> bool {
         .any(|reign| Some(reign.host) == hold.holder && is_during(reign))
 }
 
-fn trespass<'a>(host: Name, line: &'a Line, locks: &'a [ElectionLock<'a>], state: &State) -> Option<Trespass<'a>> {
-    locks.iter().find_map(|lock| {
-        let earlier = &lock.holds[..lock
-            .holds
-            .partition_point(|hold| hold.grant.from().time < line.earliest)];
-        let foreign = earlier
-            .iter()
-            .filter(|hold| hold.grant.confirmed > line.at && hold.holder != Some(host));
-        let mut proven: Vec<_> = foreign
-            .filter_map(|hold| Some((hold, confirmation(hold.grant, line, state)?)))
-            .collect();
-        let (first, (confirmed, until)) = *proven.iter().find(|(hold, _)| has_led_in(hold, state))?;
-        proven.retain(|(hold, _)| hold.holder == first.holder);
-        let may_be_own = |hold: &Hold| {
-            let is_during = began(hold.grant) <= until && line.earliest <= hold.grant.until();
-            is_during && hold.holder.is_none_or(|holder| holder == host)
-        };
-        let is_proven = proven.len() >= quorum(lock, first.grant.server, state)
-            && !locks.iter().flat_map(|lock| &lock.holds).any(may_be_own);
-        is_proven.then_some(Trespass {
+/// A line of work, and the grants of one lock to other hosts that have lasted throughout it.
+struct Intrusion<'a> {
+    host: Name,
+    line: &'a Line,
+    lock: &'a ElectionLock<'a>,
+    holds: Vec<&'a Hold<'a>>,
+}
+
+#[derive(Clone, Copy)]
+enum Act<'a> {
+    Hold(&'a Hold<'a>),
+    Work(&'a Line),
+}
+
+fn intrusions<'a>(lock: &'a ElectionLock<'a>, lines: &BTreeMap<Name, Vec<&'a Line>>) -> Vec<Intrusion<'a>> {
+    let mut spans = Vec::new();
+    for hold in &lock.holds {
+        spans.extend(hold.holder.map(|host| Span {
             host,
-            lock,
-            rival: first.holder?,
-            grants: proven.iter().map(|(hold, _)| hold.grant).collect(),
-            lines: vec![line],
-            confirmed,
-        })
+            from: hold.grant.from().time,
+            to: hold.grant.confirmed.time,
+            act: Act::Hold(hold),
+        }));
+    }
+    for (&host, lines) in lines {
+        spans.extend(lines.iter().map(|line| Span {
+            host,
+            from: line.at.time,
+            to: line.earliest,
+            act: Act::Work(line),
+        }));
+    }
+    let mut found = BTreeMap::new();
+    for crowd in crowds(spans, 1) {
+        if let [Act::Hold(hold), Act::Work(line)] = crowd.acts()[..] {
+            let host = crowd.spans[1].host;
+            let holds = Vec::new();
+            found
+                .entry(line.at)
+                .or_insert(Intrusion {
+                    host,
+                    line,
+                    lock,
+                    holds,
+                })
+                .holds
+                .push(hold);
+        }
+    }
+    found.into_values().collect()
+}
+
+/// Returns the trespass of one line, if the witnesses prove it.
+fn trespass<'a>(intrusion: &Intrusion<'a>, locks: &[ElectionLock], state: &State) -> Option<Trespass<'a>> {
+    let Intrusion { host, line, lock, .. } = *intrusion;
+    let holds = intrusion.holds.iter();
+    let mut proven: Vec<_> = holds
+        .filter_map(|hold| Some((*hold, confirmation(hold.grant, line, state)?)))
+        .collect();
+    proven.sort_by_key(|(hold, _)| hold.grant.from());
+    let (first, (confirmed, until)) = *proven.iter().find(|(hold, _)| has_led_in(hold, state))?;
+    proven.retain(|(hold, _)| hold.holder == first.holder);
+    let may_be_own = |hold: &Hold| {
+        let is_during = began(hold.grant) <= until && line.earliest <= hold.grant.until();
+        is_during && hold.holder.is_none_or(|holder| holder == host)
+    };
+    let is_proven = proven.len() >= quorum(lock, first.grant.server, state)
+        && !locks.iter().flat_map(|lock| &lock.holds).any(may_be_own);
+    is_proven.then_some(Trespass {
+        host,
+        lock,
+        rival: first.holder?,
+        grants: proven.iter().map(|(hold, _)| hold.grant).collect(),
+        lines: vec![line],
+        confirmed,
     })
 }
 
@@ -131,7 +179,7 @@ impl Trespass<'_> {
         let own = seen
             .into_iter()
             .find(|hold| hold.holder.is_none_or(|holder| holder == self.host))?;
-        own.grant.end().filter(|_| own.holder.is_some())
+        own.holder.and(own.grant.end())
     }
 
     /// Returns `true` if the host could know of its loss without a message.
@@ -247,16 +295,20 @@ fn judge(state: &State) -> Verdict {
         lines.entry(shift.host).or_default().extend(shift.lines);
     }
     lines.values_mut().for_each(|lines| lines.sort_by_key(|line| line.at));
+    let intrusions = locks.iter().flat_map(|lock| intrusions(lock, &lines));
+    let mut of_lines: Vec<_> = intrusions
+        .filter_map(|intrusion| trespass(&intrusion, &locks, state))
+        .collect();
+    of_lines.sort_by_key(|new| (new.host, new.lines[0].at));
+    of_lines.dedup_by_key(|new| new.lines[0].at);
     let mut found = Vec::<Trespass>::new();
-    for (host, lines) in &lines {
-        for new in lines.iter().filter_map(|line| trespass(*host, line, &locks, state)) {
-            let is_same = |old: &&mut Trespass| {
-                old.host == new.host && old.grants.iter().any(|grant| grant.from() == new.grants[0].from())
-            };
-            match found.last_mut().filter(is_same) {
-                Some(old) => old.lines.extend(new.lines),
-                None => found.push(new),
-            }
+    for new in of_lines {
+        let is_same = |old: &&mut Trespass| {
+            old.host == new.host && old.grants.iter().any(|grant| grant.from() == new.grants[0].from())
+        };
+        match found.last_mut().filter(is_same) {
+            Some(old) => old.lines.extend(new.lines),
+            None => found.push(new),
         }
     }
     let keys: BTreeSet<_> = locks.iter().take(3).map(|lock| format!("'{}'", lock.key)).collect();

@@ -10,13 +10,8 @@ const RECORDED: [&str; 3] = [
     "harness/examples/ballot/",
 ];
 
-/// Parts that still have conditions in closures, and long tuples. Do not add one.
-const UNCONVERTED: [&str; 4] = [
-    "checkers/analysis/",
-    "checkers/elections/",
-    "harness/experiment/src/init/",
-    "harness/report/src/causes",
-];
+/// The part that still has conditions in closures, and long tuples.
+const UNCONVERTED: &str = "harness/experiment/src/init/";
 
 #[test]
 fn sources_are_plain_rust() {
@@ -27,7 +22,7 @@ fn sources_are_plain_rust() {
         if !RECORDED.iter().any(|start| path.starts_with(start)) {
             let code: TokenStream = text.parse().unwrap();
             let mut problems = problems(code.clone());
-            if !UNCONVERTED.iter().any(|start| path.starts_with(start)) {
+            if !path.starts_with(UNCONVERTED) {
                 problems.extend(hidden_conditions(code.clone()));
                 if !is_test(path.as_ref()) && !path.contains("/benches/") {
                     problems.extend(long_tuples(code));

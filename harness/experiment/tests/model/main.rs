@@ -20,7 +20,7 @@ mod world;
 
 use case::{Case, Evidence};
 use oracle::{Harm, Oracle};
-use properties::{Breach, Law, Property};
+use properties::{Breach, Property};
 use run::{Judgement, Laboratory, Run};
 use splitbrain_core::Validity;
 use std::collections::BTreeMap;
@@ -37,14 +37,7 @@ const RARITY: usize = 200;
 
 /// Faults of the checkers that are not fixed yet: the property, and the subject of its breaches. For a law, it
 /// is the start of the subject.
-const KNOWN_FAULTS: &[(Property, &str)] = &[
-    (Property::LastingHarmIsNotGreen, "SilentGrant"),
-    // Only a witness tells the time between two runs of a task from a missing leader.
-    (
-        Property::Law(Law::FewerSourcesAreNeverGraver),
-        "without the witness: None becomes a Hazard of progress",
-    ),
-];
+const KNOWN_FAULTS: &[(Property, &str)] = &[(Property::LastingHarmIsNotGreen, "SilentGrant")];
 /// A long series may have any other breach but a false violation once in this many runs. The usual one is shorter.
 const LONG_RARITY: usize = 3000;
 

@@ -180,7 +180,7 @@ fn was_frozen_in_lock(course: &Course, run: &JobRun) -> bool {
         .values()
         .filter(|catch| catch.fault.then == Some(FaultKind::Pause));
     let mut caught = pauses.filter_map(|catch| catch.caught.as_ref());
-    caught.any(|(host, at, _)| *host == run.host && (previous..start(run)).contains(&at.time))
+    caught.any(|caught| caught.host == run.host && (previous..start(run)).contains(&caught.at.time))
 }
 
 /// Returns the changes with which the worker has claimed `run`.
@@ -212,7 +212,11 @@ fn lock_time(course: &Course, first: &JobRun, second: &JobRun) -> Option<Nanos> 
     let of_grant = |early: &Grant| {
         let (at, end) = early.end()?;
         let follows = |late: &Grant| (late.server, late.key()) == (early.server, early.key()) && late.from() > *at;
-        let ttl = early.events[0].1.ttl.filter(|_| end.change == LockChange::Expired);
+        let ttl = if end.change == LockChange::Expired {
+            early.events[0].1.ttl
+        } else {
+            None
+        };
         let is_passed_on = is_for(early, first) && grants.iter().any(|late| is_for(late, second) && follows(late));
         is_passed_on.then(|| ttl.unwrap_or(at.time - end.age - began(early)))
     };

@@ -5,6 +5,7 @@
 use super::clue::{Clue, Figure, Harm, Incident, Sign};
 use super::course::{Course, SLACK, Times};
 use super::grants;
+use splitbrain_analysis::steps::CaughtRequest;
 use splitbrain_analysis::steps::{StepCatch, second_change};
 use splitbrain_core::sources::Cadence;
 use splitbrain_core::steps::StepEvent;
@@ -81,17 +82,16 @@ pub(super) fn observe<'a>(course: &Course, clues: Incident<'a>, time: Nanos) -> 
 }
 
 /// Returns `true` if the last request of `host` before `time` was answered just then, after more than a lease. A
-/// request that the client has given up is answered too, but a later one has then overtaken it.
+/// request that the client has given up is answered too, but a later one has then overtaken or repeated it.
 pub(super) fn has_waited(course: &Course, host: Name, time: Nanos) -> bool {
     let own = course.steps_of(host).iter().filter(|step| !step.is_work);
     let Some(step) = own.clone().rfind(|step| step.sent + SLACK < time) else {
         return false;
     };
     let is_just_then = (time - SLACK..time + SLACK).contains(&step.ended);
-    let is_overtaken = own
-        .clone()
-        .any(|other| step.sent < other.sent && other.ended < step.ended);
-    step.outcome != WriteOutcome::Info && is_just_then && !is_overtaken && step.ended - step.sent > course.lease
+    let mut later = own.filter(|other| step.sent < other.sent);
+    let is_given_up = later.any(|other| other.ended < step.ended || (other.step == step.step && other.ended < time));
+    step.outcome != WriteOutcome::Info && is_just_then && !is_given_up && step.ended - step.sent > course.lease
 }
 
 /// Returns the clues of the disturbed requests that `anomaly` has followed.
@@ -102,7 +102,11 @@ pub(super) fn of_trials<'a>(course: &Course, anomaly: &Anomaly) -> Incident<'a> 
 
 fn of_catch<'a>(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clue<'a>> {
     use Guarantee::*;
-    let (host, caught, request) = catch.caught.as_ref()?;
+    let CaughtRequest {
+        host,
+        at: caught,
+        step: request,
+    } = catch.caught.as_ref()?;
     let released = catch.released?.time;
     let is_involved = anomaly.hosts.contains(host);
     let soon = released - SLACK..=released + course.lease;

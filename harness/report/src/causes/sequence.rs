@@ -4,6 +4,7 @@ use super::requests::{predecessor, race_before};
 use crate::text::truncate_text;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
+use splitbrain_analysis::steps::CaughtRequest;
 use splitbrain_core::Body;
 use splitbrain_core::steps::{Disturbance, StepEvent};
 use splitbrain_core::writes::WriteOutcome;
@@ -78,7 +79,8 @@ fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
 fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     let mut messages = Vec::new();
     for catch in course.caught_steps.0.values() {
-        let Some(((host, caught, step), released)) = catch.caught.as_ref().zip(catch.released) else {
+        let Some((CaughtRequest { host, at: caught, step }, released)) = catch.caught.as_ref().zip(catch.released)
+        else {
             continue;
         };
         // A vacancy counts only from the healing of the last fault.
@@ -182,6 +184,14 @@ fn turns(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     messages
 }
 
+/// A message with its shortened texts, and with the number of its replica.
+struct Row<'a> {
+    message: &'a Message,
+    lane: usize,
+    text: String,
+    answer: String,
+}
+
 impl Sequence {
     /// Returns `None` if no request is known to matter.
     pub(super) fn of(course: &Course, anomaly: &Anomaly) -> Option<Sequence> {
@@ -209,7 +219,12 @@ impl Sequence {
             messages.extend(end.map(|at| note(at, reign.host, "steps down")));
         }
         let is_repetition = family == Guarantee::ExactlyOnce;
-        for event in course.evidence(anomaly).into_iter().filter(|_| is_repetition) {
+        let starts = if is_repetition {
+            course.evidence(anomaly)
+        } else {
+            Vec::new()
+        };
+        for event in starts {
             let text = course.sources.started_job(&event.body).map(|key| match key {
                 "" => "takes its turn".into(),
                 key => format!("runs the job {key}"),
@@ -226,12 +241,12 @@ impl Sequence {
             messages.extend([attempt.read, attempt.change].map(|step| request(attempt.host, step)));
         }
         for (host, time, text) in wins {
-            messages.extend(requests_before(course, host, time).into_iter().filter(|_| !has_race));
-            messages.extend(
-                releases(course, anomaly, host, time)
-                    .into_iter()
-                    .filter(|_| !has_race && first.is_none()),
-            );
+            if !has_race {
+                messages.extend(requests_before(course, host, time));
+                if first.is_none() {
+                    messages.extend(releases(course, anomaly, host, time));
+                }
+            }
             messages.push(note(time, host, text));
         }
         messages.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
@@ -257,17 +272,16 @@ impl Sequence {
         hosts
     }
 
-    /// Returns each message with its shortened texts, and with the number of its replica.
-    fn rows(&self) -> impl Iterator<Item = (&Message, usize, String, String)> {
+    fn rows(&self) -> impl Iterator<Item = Row<'_>> {
         let replicas = self.replicas();
         self.0.iter().take(MAX_MESSAGES).filter_map(move |message| {
             let lane = replicas.iter().position(|host| *host == message.host)?;
-            Some((
+            Some(Row {
                 message,
                 lane,
-                truncate_text(&message.text, MAX_TEXT),
-                truncate_text(&message.answer, MAX_TEXT),
-            ))
+                text: truncate_text(&message.text, MAX_TEXT),
+                answer: truncate_text(&message.answer, MAX_TEXT),
+            })
         })
     }
 
@@ -276,27 +290,34 @@ impl Sequence {
         let name = |message: &Message| truncate_text(&message.host, MAX_TEXT);
         let rows: Vec<_> = self
             .rows()
-            .map(|(message, lane, text, answer)| {
-                let arrow = match (answer.is_empty(), message.is_disturbed) {
-                    (true, _) => ["", ""],
-                    (_, true) => [" ~~>", "<~~ "],
-                    (_, false) => [" -->", "<-- "],
-                };
-                match lane {
-                    0 => (
-                        message.seconds,
-                        format!("{} {text}{}", name(message), arrow[0]),
-                        answer,
-                        String::new(),
-                    ),
-                    _ => (
-                        message.seconds,
-                        String::new(),
-                        answer,
-                        format!("{}{} {text}", arrow[1], name(message)),
-                    ),
-                }
-            })
+            .map(
+                |Row {
+                     message,
+                     lane,
+                     text,
+                     answer,
+                 }| {
+                    let arrow = match (answer.is_empty(), message.is_disturbed) {
+                        (true, _) => ["", ""],
+                        (_, true) => [" ~~>", "<~~ "],
+                        (_, false) => [" -->", "<-- "],
+                    };
+                    match lane {
+                        0 => (
+                            message.seconds,
+                            format!("{} {text}{}", name(message), arrow[0]),
+                            answer,
+                            String::new(),
+                        ),
+                        _ => (
+                            message.seconds,
+                            String::new(),
+                            answer,
+                            format!("{}{} {text}", arrow[1], name(message)),
+                        ),
+                    }
+                },
+            )
             .collect();
         let left = rows.iter().map(|row| row.1.chars().count()).max().unwrap_or(0);
         let middle = rows
@@ -324,7 +345,7 @@ impl Sequence {
         let squeezed = |text: &str| (text.chars().count() > 30).then_some(250);
         let height = ROW * (self.rows().count() + 1) + 10;
         html! { div.requests {
-            ol aria-label="Order of the requests" { @for (message, _, text, answer) in self.rows() {
+            ol aria-label="Order of the requests" { @for Row { message, text, answer, .. } in self.rows() {
                 li.disturbed[message.is_disturbed] {
                     span.quiet { (format!("{:.2} s ", message.seconds)) }
                     b { (truncate_text(&message.host, 12)) } " " (text)
@@ -336,7 +357,7 @@ impl Sequence {
                     text.host x=(x) y="16" text-anchor="middle" { (truncate_text(name, 12)) }
                     line.life x1=(x) x2=(x) y1="24" y2=(height) {}
                 }
-                @for (n, (message, lane, text, answer)) in self.rows().enumerate() {
+                @for (n, Row { message, lane, text, answer }) in self.rows().enumerate() {
                     @let x = lanes[lane];
                     @let y = ROW * n + 52;
                     text.time x="0" y=(y + 4) { (format!("{:.2} s", message.seconds)) }

@@ -53,9 +53,12 @@ fn tick(event: &Event) -> Option<&TickEvent> {
 
 /// Returns `None` if the anomaly is not about the calendar.
 pub(super) fn of_calendar<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Option<Incident<'a>> {
+    if course.sources.cadence != Cadence::Ticks {
+        return None;
+    }
     let evidence = *anomaly.evidence.first()? as usize..=*anomaly.evidence.last()? as usize;
     let events = course.run.events.get(evidence)?;
-    let first = events.first().filter(|_| course.sources.cadence == Cadence::Ticks)?;
+    let first = events.first()?;
     let about = |harm, host| Clue::new(harm, host, first.time, first.time);
     let host = first.body.reporter()?;
     if anomaly.guarantee.family() == Guarantee::ExactlyOnce {
