@@ -7,8 +7,8 @@
 //! send again, unless a fault explains this. A connection that is stuck or silent gets the deadline that its options
 //! set. If it is not known whether a silent peer would answer, the kernel sends a real probe.
 //!
-//! Only the kernel can end a connection with `ETIMEDOUT`. The last moments before a deadline therefore pass in real time,
-//! with options that let the kernel's own timer end the connection in time.
+//! Only the kernel can end a connection with `ETIMEDOUT`. The last moments before a deadline therefore pass in real
+//! time, with options that let the kernel's own timer end the connection in time.
 use super::sockets::{Connections, TcpState};
 use super::time_wait::TimeWaits;
 use crate::clock::pace::{Conditions, Path, real_now};

@@ -78,6 +78,20 @@ fn the_kernel_behaves_as_in_real_time() {
     assert!(notes.contains("the programs saw"), "{notes}");
 }
 
+/// Runs the tests of time, waits and signals that CPython ships. All pass in real time.
+const CPYTHON: &str = r#"import subprocess, sys, time
+print("won", flush=True)
+modules = "test_time test_poll test_select test_epoll test_sched test_threadsignals test_signal test_eintr".split()
+print("exit code", subprocess.call([sys.executable, "-m", "test", "-W", *modules]), flush=True)
+time.sleep(3600)"#;
+
+#[test]
+fn the_tests_of_cpython_pass() {
+    let (log, notes) = run_python(CPYTHON, "5m", "");
+    assert!(log.contains("exit code 0"), "{log}");
+    assert!(!notes.contains("the program python3"), "{notes}");
+}
+
 /// Waits for a time of the wall clock that is a minute away, and prints how long this took.
 const WALL: &str = r#"import multiprocessing, time
 print("won", flush=True)

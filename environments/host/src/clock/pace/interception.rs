@@ -120,6 +120,7 @@ impl Tracer {
             Some((call, Purpose::Borrowed(injected_call)))
         });
         if borrowed.is_some() {
+            process.borrowed += 1;
             thread.own_mask.get_or_insert_with(|| replace_mask(tid, u64::MAX));
         } else if let Some(own) = thread.own_mask.take() {
             replace_mask(tid, own);
@@ -322,6 +323,7 @@ impl Tracer {
         let Some(process) = self.processes.get_mut(&pid) else {
             return;
         };
+        process.borrowed -= 1;
         match injected_call {
             InjectedCall::InstallFilter if result == -i64::from(libc::EACCES) => {
                 process

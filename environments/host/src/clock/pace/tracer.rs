@@ -41,6 +41,11 @@ pub(super) struct Process {
     pub timers: BTreeMap<Key, Timer>,
     /// Calls that a thread of the process must make for the pacer. The last one is next.
     pub injected_calls: Vec<InjectedCall>,
+    /// Number of the threads that are making such a call.
+    pub borrowed: usize,
+    /// The threads that wait for these, with the status of their stops. Otherwise, the pacer could set a timer again
+    /// that one of them has just turned off.
+    deferred: Vec<(i32, i32)>,
     /// Whether the process is a server of Redis or Valkey.
     pub is_redis: bool,
     pub is_observer: bool,
@@ -360,6 +365,8 @@ impl Tracer {
                     clocks,
                     timers: BTreeMap::new(),
                     injected_calls: Vec::new(),
+                    borrowed: 0,
+                    deferred: Vec::new(),
                     is_redis: false,
                     is_observer: false,
                     has_socket_timeouts: false,
@@ -424,7 +431,13 @@ impl Tracer {
             let _ = request(libc::PTRACE_CONT, tid, 0, 0);
             return;
         };
-        let host = thread.host;
+        let Thread { host, pid, .. } = *thread;
+        if event == libc::PTRACE_EVENT_SECCOMP
+            && thread.inside.is_none()
+            && let Some(process) = self.processes.get_mut(&pid).filter(|process| process.borrowed > 0)
+        {
+            return process.deferred.push((tid, status));
+        }
         let socket_wait = thread.socket_wait.take();
         thread.is_stopped = event == libc::PTRACE_EVENT_STOP && signal != libc::SIGTRAP;
         let mut delivered = 0;
@@ -446,29 +459,31 @@ impl Tracer {
             0 if is_entry_of_call(tid) => _ = self.enter(tid, false),
             _ => {}
         }
-        let has_injected_calls = |thread: &Thread| {
-            self.processes
-                .get(&thread.pid)
-                .is_some_and(|process| !process.injected_calls.is_empty())
-        };
+        self.resume(tid, delivered);
+        if let Some(process) = self.processes.get_mut(&pid).filter(|process| process.borrowed == 0) {
+            for (tid, status) in std::mem::take(&mut process.deferred) {
+                self.handle(tid, status);
+            }
+        }
+    }
+
+    /// Lets a thread go on with `signal`. If it is watched, it stops at each entry and each exit of a call.
+    fn resume(&self, tid: i32, signal: i32) {
         let is_watched = self.threads.get(&tid).is_some_and(|thread| {
+            let process = self.processes.get(&thread.pid);
             thread.inside.is_some()
                 || thread.resumed.is_some()
                 || thread.own_mask.is_some()
                 || thread.open_file.is_some()
                 || thread.first_calls > 0
-                || has_injected_calls(thread)
+                || process.is_some_and(|process| !process.injected_calls.is_empty())
         });
-        let _ = request(
-            if is_watched {
-                libc::PTRACE_SYSCALL
-            } else {
-                libc::PTRACE_CONT
-            },
-            tid,
-            0,
-            delivered,
-        );
+        let how = if is_watched {
+            libc::PTRACE_SYSCALL
+        } else {
+            libc::PTRACE_CONT
+        };
+        let _ = request(how, tid, 0, signal);
     }
 }
 

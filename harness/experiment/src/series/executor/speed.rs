@@ -35,13 +35,13 @@ impl SeriesSpeed {
         }
     }
 
-    /// Gives the further runs real speed if `run` has met an obstacle. Returns `true` if the tracer may have broken
-    /// this run, as it does with `sudo`, or if a clock may have stayed behind.
+    /// Gives the further runs real speed if `run` has met an obstacle. Returns `true` in this case, because the
+    /// tracer may have broken the run or slowed it down, or a clock may have stayed behind.
     pub fn spoils(&self, run: &FinishedRun, harness: &Harness) -> bool {
         let Some(why) = &run.speed.obstacle else { return false };
         if !self.has_obstacle.swap(true, Ordering::Relaxed) {
             harness.report(Progress::Narrowed { dropped: "speed", why });
         }
-        run.speed.is_fast() || run.observation.failure.is_some() || run.lacks_leader
+        true
     }
 }
