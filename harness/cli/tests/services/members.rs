@@ -45,17 +45,32 @@ fn init_finds_the_quorum_and_the_term_of_raft() {
 }
 
 #[test]
-#[ignore = "nightly: slow"]
-fn two_leaders_by_broadcast_are_a_limit_until_the_plan_names_a_quorum() {
-    let bench = example("gossip", "def may_lead(live):\n    return True\n");
-    let plan = plan_from_init(&bench, "gossip");
-    assert!(plan.contains("\nquorum = false"), "{plan}");
+fn two_leaders_by_broadcast_fail_until_the_user_allows_them() {
+    let bench = example(
+        "gossip",
+        "def may_lead(live):
+    return True
+",
+    );
+    let ran = bench.run("init -- /usr/bin/python3 gossip.py").exits(0);
+    assert!(ran.out.contains("was cut off led too"), "{}", ran.out);
     let test = "test --scenario leader-is-isolated --seed 1";
+    bench.run(test).exits(1);
+    let path = bench.dir.path().join("splitbrain.toml");
+    let plan = fs::read_to_string(&path).unwrap();
+    fs::write(
+        path,
+        plan.replace(
+            "[deploy]
+",
+            "[deploy]
+quorum = false
+",
+        ),
+    )
+    .unwrap();
     let out = bench.run(test).exits(0).out;
     assert!(out.contains("limit no-quorum"), "{out}");
-    let strict = plan.replace("quorum = false", "quorum = true");
-    fs::write(bench.dir.path().join("splitbrain.toml"), strict).unwrap();
-    bench.run(test).exits(1);
 }
 
 #[test]

@@ -192,7 +192,10 @@ impl Discovery {
             _ = plan.options.entry("recovery".into()).or_insert(format!("{seconds}s"));
         }
         plan.set_deploy(deploy);
-        plan.deploy.quorum = plan.deploy.quorum.or(self.has_quorum.filter(|_| plan.has_members()));
+        // Only the user may allow a leader on each side. To `init`, that looks like a split brain.
+        if self.has_quorum == Some(true) && plan.has_members() {
+            plan.deploy.quorum.get_or_insert(true);
+        }
         plan
     }
 

@@ -25,10 +25,13 @@ impl MinorityExperiment {
     }
 }
 
-/// Tells the user in one sentence what the kind means.
+/// Tells the user what the kind means.
 pub(super) fn describe(has_quorum: bool) -> &'static str {
     match has_quorum {
         true => "A member that was cut off did not lead, so the plan demands one leader, also in a partition.",
-        false => "A member that was cut off led too, so the plan demands one leader only after the healing.",
+        false => {
+            "A member that was cut off led too, so a partition will fail the test. If each side may have a leader, \
+                  set quorum = false in [deploy]."
+        }
     }
 }
