@@ -46,6 +46,7 @@ mod leader_targeting;
 mod ledger;
 mod partition_shapes;
 mod pending_fault;
+mod repeated_jobs;
 mod sampler;
 mod schedule;
 mod topology;
@@ -57,6 +58,7 @@ pub use faults::{HostSupport, InjectionSupport, Platform, host_support, injectio
 use leader_targeting::LeaderTargeting;
 use ledger::Ledger;
 use pending_fault::{LEADER_TIMEOUT, PendingFault, fault_rng};
+use repeated_jobs::LastJobs;
 pub use sampler::FaultSampler;
 use schedule::{PlannedFault, Schedule};
 use splitbrain_analysis::caught_writes::CaughtWrites;
@@ -112,6 +114,7 @@ pub struct Nemesis {
     failure_timeout: Nanos,
     caught_writes: CaughtWrites,
     caught_steps: CaughtSteps,
+    last_jobs: LastJobs,
     recovery_timeout: Nanos,
 }
 
@@ -145,6 +148,7 @@ impl Nemesis {
             failure_timeout: Nanos::ZERO,
             caught_writes: CaughtWrites::default(),
             caught_steps: CaughtSteps::default(),
+            last_jobs: LastJobs::default(),
             recovery_timeout: Nanos::secs(15),
         })
     }
@@ -506,6 +510,9 @@ impl Generator for Nemesis {
     }
 
     fn notify(&mut self, event: &Event) {
+        if let Some(trigger) = self.last_jobs.repetition(event) {
+            self.apply_event(&trigger);
+        }
         // These events are frequent, and most parts of the nemesis do not depend on them.
         match (&event.body, event.kind) {
             (Body::Observe { .. }, Kind::Ok) => _ = self.leaders.notify(event),

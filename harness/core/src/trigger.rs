@@ -68,5 +68,7 @@ named_enum! {
         SessionMoved = "session-moved",
         /// A process has reached the system call of a point fault.
         Point = "point",
+        /// A host started the job that another host had started last.
+        JobRepeated = "job-repeated",
     }
 }

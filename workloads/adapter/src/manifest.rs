@@ -254,6 +254,12 @@ fn detected_triggers(
             (has_role(HostRole::Storage) && plan.workload != Workload::Register).then_some("an event of the storage")
         }
         Trigger::SessionMoved => None,
+        Trigger::JobRepeated => plan
+            .deploy
+            .judged_signal()?
+            .job
+            .as_ref()
+            .map(|_| "the key of the line of a job"),
         Trigger::Point => (!plan.point_calls().is_empty()).then_some("the host that holds the call"),
         Trigger::Resumed | Trigger::Restarted | Trigger::Reconnected => Some("the confirmation of the environment"),
     };

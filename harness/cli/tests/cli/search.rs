@@ -185,7 +185,7 @@ fn impossible_entries_are_refused() {
         ("bully", "target = 'voter'", "needs the event vote"),
         ("raft", "when = 'renewed'", "use one of elected, deposed, vote, stored"),
         ("raft", "when = 'log:x'", "simulated processes write no logs"),
-        ("raft", "when = 'often'", "point, log:REGEX"),
+        ("raft", "when = 'often'", "job-repeated, log:REGEX"),
         ("raft", "upgrade = true", "set --upgrade-to"),
         ("raft", "delay = '1s'", "`delay` needs the key `when`"),
         (

@@ -88,6 +88,36 @@ fn the_lock_of_a_tick_must_outlast_a_very_late_clock() {
     }
 }
 
+/// A queue whose jobs take 4 s, with a lease of 6 s. A worker that has lost its lease frees that of its successor.
+const QUEUE: &str = r#"import os, redis, time
+server = redis.Redis("s1")
+while not time.sleep(0.3):
+    job = int(server.get("done") or 0)
+    began = time.monotonic()
+    if server.set(f"lock:{job}", os.environ["HOSTNAME"], nx=True, ex=6):
+        print("starts", job, flush=True)
+        time.sleep(4)
+        if time.monotonic() < began + 6:
+            print("ends", job, flush=True)
+            server.set("done", job + 1)
+        else:
+            server.delete(f"lock:{job}")
+            time.sleep(2)"#;
+
+#[test]
+fn a_frozen_worker_returns_while_its_successor_is_in_the_job() {
+    let bench = Bench::new();
+    let plan = "[deploy]\nservers = 'redis'\nfailure-timeout = '6s'\npromises.exactly-once = 'unless pause'
+        [deploy.candidate]\ncommand = '/usr/bin/python3 queue_worker.py'\nfiles = ['queue_worker.py']
+        observe = { job = 'starts (?P<key>.+)', finished = 'ends (?P<key>.+)' }";
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    std::fs::write(bench.dir.path().join("queue_worker.py"), QUEUE).unwrap();
+    let run = |scenario| bench.run(&format!("run plan.toml --scenario {scenario} --speed auto --seed 1"));
+    run("worker-freezes-in-job").exits(0);
+    let out = run("worker-returns-in-job").exits(1).out;
+    assert!(out.contains("foreign-release"), "{out}");
+}
+
 #[test]
 fn keys_that_do_not_fit_are_refused_with_a_remedy() {
     for (deploy, candidate, error) in [

@@ -62,6 +62,7 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "all-start-again",
     "worker-crashes-in-job",
     "worker-freezes-in-job",
+    "worker-returns-in-job",
     "worker-is-isolated-in-job",
     "worker-is-redeployed-in-job",
     "scheduler-wakes-late",
