@@ -84,7 +84,7 @@ fn wrong_input_is_refused_with_a_remedy() {
         ("--system plan.toml", "man definitions"),
         (
             "--system shared/Mine.toml -o tll=1s",
-            "unknown option 'tll' for mine: expected one of ttl",
+            "unknown option 'tll' for mine: did you mean 'ttl'? expected one of ttl",
         ),
         ("--system shared/Mine.toml -o ttl=soon", "expected a positive time"),
         (
