@@ -11,6 +11,7 @@ use crate::facts::Fact;
 use crate::state::State;
 use crate::table::{Kind, Reach, TABLE, Weight};
 use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_core::event::Position;
 use splitbrain_core::sources::Source;
 use splitbrain_core::{Action, Anomaly, FaultKind, Guarantee, Holds, Nanos, Severity, promise};
 
@@ -41,8 +42,8 @@ const DOUBTS: [(&str, Doubt); 7] = [
         |fact, state| fact.guarantee == Guarantee::Progress && state.sources.leader == Some(Source::Write),
     ),
     (
-        "Jobs are missing after a clock was ahead, but more have run since then than the earlier rhythm asks for. They \
-         may have run early.",
+        "Jobs are missing after a clock was ahead, but its replicas have since run more than the earlier rhythm asks \
+         for. They may have run early.",
         |fact, state| matches!(fact.kind, Kind::Vacancy | Kind::QuietVacancy) && have_run_early(fact.to, state),
     ),
     (
@@ -73,9 +74,14 @@ fn have_run_early(end: Nanos, state: &State) -> bool {
         // A clock lets no job run that is due later than any time that it has shown.
         let reaches_end = is_ahead && fault.from < end && end <= fault.acts_until();
         let Some(first) = before.first() else { return false };
+        let is_misled = |start: &&Position| {
+            let acts = &state.jobs().rhythm.acts;
+            let worker = acts[acts.partition_point(|act| act.to < **start)].host;
+            state.impacts().path(fault, &[worker]).is_some()
+        };
         let known = (fault.from - first.time).max(state.header.failure_timeout());
         let due = before.len() as f64 * (end - fault.from).as_secs_f64() / known.as_secs_f64();
-        reaches_end && since.len() as f64 > due
+        reaches_end && since.iter().filter(is_misled).count() as f64 > due
     })
 }
 

@@ -373,15 +373,31 @@ impl State {
     /// Returns the shifts of all workers. If no replica has ever shown a step-down, a long silence ends a shift too.
     pub fn shifts(&self) -> Vec<Shift<'_>> {
         let work = &self.activity.work;
-        let silence = match self.step_downs.is_missing {
-            // The rhythm is that of all holders together.
-            true => MIN_SILENCE.max(work.rhythm.usual_gap().unwrap_or_default() * 3 * self.sources.holders as u64),
-            false => Nanos::MAX,
+        let unbroken = work.shifts(|_, _, _| false);
+        if !self.step_downs.is_missing {
+            return unbroken;
+        }
+        // The rhythm is that of all workers together, and more of them may work than the plan allows.
+        let usual = work.rhythm.usual_gap().unwrap_or_default() * self.sources.holders as u64;
+        let silence_of = |host: Name| {
+            let own = unbroken.iter().filter(|shift| shift.host == host);
+            let pairs = own.flat_map(|shift| shift.lines.windows(2));
+            let mut gaps: Vec<_> = pairs.map(|pair| pair[1].at.time - pair[0].at.time).collect();
+            gaps.sort_unstable();
+            // One or two gaps can both be the reigns of other hosts.
+            let median = if gaps.len() > 2 {
+                gaps[(gaps.len() - 1) / 2]
+            } else {
+                Nanos::ZERO
+            };
+            (host, MIN_SILENCE.max(usual.max(median) * 3))
         };
         // The first election of a host always shows.
-        let has_led = |host: Name| self.beliefs.reigns().iter().any(|reign| reign.host == host);
+        let leaders: BTreeSet<_> = self.beliefs.reigns().iter().map(|reign| reign.host).collect();
+        let silences: BTreeMap<_, _> = leaders.into_iter().map(silence_of).collect();
         work.shifts(|host, from, to| {
-            to - from > silence && has_led(host) && self.time_at_once(&[host], from, to) > silence
+            let is_exceeded = |silence: &Nanos| to - from > *silence && self.time_at_once(&[host], from, to) > *silence;
+            silences.get(&host).is_some_and(is_exceeded)
         })
     }
 
@@ -406,6 +422,16 @@ impl State {
         self.phases
             .get(&RunPhase::Final)
             .is_some_and(|end| time + slack >= end.time)
+    }
+
+    /// Returns `true` if the last work of `host` was at `last`, and the run has seen it stop: it has stepped down
+    /// afterwards, or the others have worked on without it.
+    pub fn has_stopped_work(&self, host: Name, last: Nanos) -> bool {
+        let rhythm = &self.activity.work.rhythm;
+        let reign = self.beliefs.reigns().iter().rfind(|reign| reign.host == host);
+        let end = reign.and_then(|reign| reign.end.as_ref());
+        end.is_some_and(|(at, _)| last < at.time && !self.is_at_end(at.time, Nanos::ZERO))
+            || rhythm.last() > Some(last + rhythm.overdue() * self.sources.holders as u64)
     }
 
     /// Returns `true` during the faults phase.

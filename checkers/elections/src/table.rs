@@ -190,8 +190,8 @@ impl Reach {
         (
             Reach::Shown,
             "shown",
-            "the cause of the end of a turn's lock, or as large as a turn is early; for an invariant, named in the plan \
-             and after the last check that held",
+            "the cause of the end of a turn's lock, or as large as a turn is early; for an invariant, named in the \
+             plan and after the last check that held",
         ),
     ];
 }

@@ -5,9 +5,9 @@
 //!
 //! The phase extender uses the same rules to delay the healing until the answer is known.
 //!
-//! A missing takeover breaks `recovery` if the system [must fail over](must_fail_over), and is otherwise a hazard. It is
-//! a [gap](crate::gap), whose chance lasts while the leader is removed and a standby reaches a majority. Without such a
-//! standby, no system has to fail over.
+//! A missing takeover breaks `recovery` if the system [must fail over](must_fail_over), and is otherwise a hazard. It
+//! is a [gap](crate::gap), whose chance lasts while the leader is removed and a standby reaches a majority. Without
+//! such a standby, no system has to fail over.
 use crate::checker::{Checker, CheckerInfo};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;

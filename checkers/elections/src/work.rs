@@ -9,7 +9,7 @@
 //! With `holders = N`, the side B consists of N hosts, and one of its "lines" is a line of each of them.
 //!
 //! **Severity.** With `unless`, faults can explain the overlap until some time ([`crate::excuses`]). It is a violation
-//! if four lines after this time prove it again.
+//! if four lines after this time prove it again, or one line of each host while all certainly claim to lead.
 //!
 //! The verdict is unknown if the run has no four lines whose order is certain.
 //!
@@ -122,6 +122,20 @@ impl<'a> Overlap<'a> {
         proofs.min_by_key(|(_, latest)| *latest)
     }
 
+    /// Like `next_proof`, for work that is too rare to alternate again. The claims then show that it was at one time.
+    fn next_claimed_work(&self, time: Nanos, state: &State) -> Option<(Nanos, Nanos)> {
+        state.sources.claim?;
+        let lines = self.shifts().map(|shift| next_line(shift, time.max(self.interval().0)));
+        let lines = lines.collect::<Option<Vec<_>>>()?;
+        let earliest = lines.iter().map(|line| line.earliest).min()?;
+        let last = lines.iter().map(|line| line.at).max()?;
+        let all_claim = self
+            .reigns(state)?
+            .iter()
+            .all(|reign| reign.definitely_led_until() > last);
+        all_claim.then_some((earliest, last.time))
+    }
+
     /// Returns the start and the end of the overlap. The last line of the chain can belong to a later election, so it
     /// counts only if it follows as quickly as the line before it.
     fn interval(&self) -> (Nanos, Nanos) {
@@ -167,12 +181,8 @@ impl<'a> Overlap<'a> {
     /// Returns `true` if all hosts still worked when the run ended.
     fn lasts(&self, state: &State) -> bool {
         let [before, last] = [3, 1].map(|n| self.chain[self.chain.len() - n].at.time);
-        let has_stopped = |shift: &Shift| {
-            let end = reign_of(shift, state).and_then(|reign| reign.end.as_ref());
-            end.is_some_and(|(at, _)| {
-                shift.lines.iter().all(|line| line.at < *at) && !state.is_at_end(at.time, Nanos::ZERO)
-            })
-        };
+        let has_stopped =
+            |shift: &Shift| state.has_stopped_work(shift.host, shift.lines[shift.lines.len() - 1].at.time);
         state.is_at_end(last, last - before) && !self.shifts().any(has_stopped)
     }
 
@@ -236,7 +246,8 @@ impl<'a> Overlap<'a> {
             let hint = "If any replica may work, but one at a time, set shape = \"turns\": see `splitbrain man turns`.";
             found.explanation.push(hint.into());
         }
-        let overlap = Part::Overlap(self.rivals(state), Box::new(|time| self.next_proof(time)));
+        let next = |time| self.next_proof(time).or_else(|| self.next_claimed_work(time, state));
+        let overlap = Part::Overlap(self.rivals(state), Box::new(next));
         found.judge_parts([overlap], state)
     }
 }

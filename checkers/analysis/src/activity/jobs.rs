@@ -3,6 +3,7 @@ use super::{KeyTicks, Rhythm};
 use crate::clients::Gap;
 use crate::fault_log::{FaultLog, LoggedFault};
 use crate::ticks::TickLog;
+use crate::timeline::least_size;
 use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::sources::Sources;
@@ -79,6 +80,7 @@ impl JobLog {
     pub(super) fn new(header: &Header, sources: Sources) -> JobLog {
         let deploy = &header.plan.deploy;
         let mut rhythm = Rhythm::default();
+        rhythm.least_size = least_size(header);
         rhythm.stated = deploy.period.or(sources.turn.and(sources.idle)).unwrap_or_default();
         JobLog {
             rhythm,

@@ -19,6 +19,7 @@ pub use turns::{Change, KeyTurns, Mark, Turn, TurnLog, TurnWrite};
 pub use work::{Line, Shift, WorkLog};
 
 use crate::fault_log::FaultLog;
+use crate::timeline::least_size;
 use splitbrain_core::event::Position;
 use splitbrain_core::sources::Sources;
 use splitbrain_core::{Body, Event, Header, Kind, Process, Role, SmallMap};
@@ -39,8 +40,10 @@ pub struct Activity {
 impl Activity {
     /// Creates the empty timeline of a history with this shape.
     pub fn new(header: &Header, sources: Sources) -> Activity {
+        let mut work = WorkLog::new(&header.plan, sources);
+        work.rhythm.least_size = least_size(header);
         Activity {
-            work: WorkLog::new(&header.plan, sources),
+            work,
             has_work: sources.work.is_some(),
             jobs: sources.job.or(sources.turn).map(|_| JobLog::new(header, sources)),
             turns: sources.turn.map(|_| TurnLog::new(&header.plan, sources)),

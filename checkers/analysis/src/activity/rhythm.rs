@@ -4,7 +4,7 @@
 //! these gaps, weighted by their lengths. For work in bursts, this is the gap between two bursts. The longest gap after
 //! the first fault may be a late effect of a fault, and does not count. Frequent faults touch each long gap, so the
 //! usual gap is at least the plain median of all gaps of the run.
-use crate::fault_log::FaultLog;
+use crate::fault_log::{FaultLog, LoggedFault};
 use splitbrain_core::event::Position;
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
@@ -34,6 +34,8 @@ pub struct Rhythm {
     pub previous: Nanos,
     /// The gap that the plan states. A short run can show less than one.
     pub(super) stated: Nanos,
+    /// Smaller faults leave the rhythm alone, and do not count.
+    pub(super) least_size: Nanos,
     /// The gaps, in classes of about equal lengths. A run can have millions, and the phase extender asks after each
     /// event.
     classes: BTreeMap<u64, Class>,
@@ -59,8 +61,8 @@ impl Rhythm {
     pub const BEATS: u64 = 3;
 
     pub(super) fn add(&mut self, at: Position, host: Name, faults: &FaultLog) {
+        let first_fault = self.noticeable(faults).next().map_or(Nanos::MAX, |fault| fault.from);
         let faults = faults.faults();
-        let first_fault = faults.first().map_or(Nanos::MAX, |fault| fault.from);
         let last = self.last();
         let continued = self
             .acts
@@ -81,7 +83,7 @@ impl Rhythm {
         class.time += gap;
         self.ended_faults += faults[self.ended_faults..]
             .iter()
-            .take_while(|fault| fault.to < last)
+            .take_while(|fault| fault.to < last || fault.size() < self.least_size)
             .count();
         // The gap in which the first fault begins is normal only if a burst had ended before.
         if fault_free == gap || fault_free > MIN_SILENCE.max(self.first_longest * 2) {
@@ -91,6 +93,10 @@ impl Rhythm {
             self.later_longest = gap.max(self.later_longest);
             self.class(shorter).fault_free_time += shorter;
         }
+    }
+
+    fn noticeable<'a>(&self, faults: &'a FaultLog) -> impl Iterator<Item = &'a LoggedFault> {
+        faults.faults().iter().filter(|fault| fault.size() >= self.least_size)
     }
 
     /// Returns the time of the last beat.
@@ -154,14 +160,13 @@ impl Rhythm {
     /// Returns `true` if a fault was active before the beat after the one at `time` was overdue.
     pub fn meets_fault(&self, time: Nanos, faults: &FaultLog) -> bool {
         let overdue = time + self.overdue();
-        faults.faults().iter().any(|fault| fault.is_active_in(time, overdue))
+        self.noticeable(faults).any(|fault| fault.is_active_in(time, overdue))
     }
 
     /// Returns `true` if the beat after the one at `time` was overdue before any fault.
     pub fn is_before_faults(&self, time: Nanos, faults: &FaultLog) -> bool {
-        faults
-            .faults()
-            .first()
+        self.noticeable(faults)
+            .next()
             .is_none_or(|first| time + self.overdue() < first.from)
     }
 

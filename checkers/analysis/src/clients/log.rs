@@ -178,8 +178,10 @@ impl ClientLog {
                 event,
             });
         }
-        for client in process.clients.iter().filter(|_| batch.last) {
-            self.writers.entry(*client).or_default().has_ended = true;
+        if batch.last {
+            for client in &process.clients {
+                self.writers.entry(*client).or_default().has_ended = true;
+            }
         }
     }
 

@@ -53,6 +53,11 @@ impl Effect {
     }
 }
 
+/// Returns the size below which a fault is too small to be noticed.
+pub fn least_size(header: &Header) -> Nanos {
+    JITTER.min(Nanos(header.failure_timeout().0 / 20))
+}
+
 impl LoggedFault {
     /// Returns the mechanism of the fault.
     pub fn effect(&self) -> Effect {
@@ -108,7 +113,7 @@ impl LoggedFault {
 
     /// Returns `false` if the fault is too small to explain any harm that is longer than itself.
     pub fn is_noticeable(&self, header: &Header) -> bool {
-        self.size() >= JITTER.min(Nanos(header.failure_timeout().0 / 20))
+        self.size() >= least_size(header)
     }
 
     /// Returns how long the fault can still delay its hosts after its healing.

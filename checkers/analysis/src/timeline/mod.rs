@@ -9,7 +9,7 @@ mod periods;
 
 pub use chances::{Answers, Chance, ConditionLog};
 pub use conditions::{Conditions, Electorate, Majority};
-pub use effects::Effect;
+pub use effects::{Effect, least_size};
 pub use failovers::FailoverGroup;
 pub use impacts::{Impact, Impacts, Place, REACTION, notice_time};
 pub use periods::reaches_majority;

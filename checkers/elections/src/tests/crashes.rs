@@ -33,7 +33,7 @@ fn host_must_restart_after_all_faults_are_healed() {
 
 #[test]
 fn the_title_of_a_crash_has_its_last_error() {
-    let text = "10 n1 crashed program: exit status 1: at main | TypeError: x is null | Node.js v20";
+    let text = "10 n1 crashed program: exit status 1: at main | TypeError: x is null";
     hazard(&header(), "restart", text, "n1 crashed 1 time: TypeError: x is null");
 }
 

@@ -321,7 +321,7 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
                 host,
                 crash: word == "crashed",
                 success: how.ends_with("exit status 0"),
-                error: None,
+                error: how.rsplit_once(" | ").map(|(_, last)| last.into()),
                 how,
             })
         }

@@ -279,7 +279,8 @@ impl Trespass<'_> {
             stale: vec![*host],
             began: granted,
             noticed: Nanos::MAX,
-            is_endless: state.is_at_end(last, state.activity.work.rhythm.overdue()),
+            is_endless: state.is_at_end(last, state.activity.work.rhythm.overdue())
+                && !state.has_stopped_work(*host, last),
         };
         found.judge_parts([Part::Overlap(rivals, Box::new(next))], state)
     }

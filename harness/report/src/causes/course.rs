@@ -197,6 +197,12 @@ impl<'a> Course<'a> {
             .then_some(at.time)
     }
 
+    /// Returns `true` if `host` has started again after `from`, and by `to`. Its first start does not count.
+    pub fn has_restarted(&self, host: Name, from: Nanos, to: Nanos) -> bool {
+        let starts = self.starts.iter().filter(|(own, _)| *own == host);
+        starts.skip(1).any(|(_, at)| from < *at && *at <= to)
+    }
+
     /// Returns the start of the process that `host` had at `time`.
     pub fn start_of(&self, host: Name, time: Nanos) -> Nanos {
         let start = self.starts.iter().rfind(|(own, at)| *own == host && *at <= time);
@@ -296,9 +302,16 @@ impl<'a> Course<'a> {
 
     /// Returns `true` if no replica can have noticed a fault from `from` to `to`.
     pub fn is_calm(&self, from: Nanos, to: Nanos) -> bool {
-        let hosts = self.candidates.iter();
-        let mut impacts = hosts.flat_map(|host| self.impacts.on(&[*host], from, to));
-        impacts.all(|Impact { fault, .. }| fault.certain.is_none() || !fault.is_noticeable(self.run.header))
+        self.is_calm_except(from, to, |_, _| false)
+    }
+
+    /// Like [`Course::is_calm`], but without the effects on a replica that `is_harmless` selects.
+    pub fn is_calm_except(&self, from: Nanos, to: Nanos, is_harmless: impl Fn(Name, Effect) -> bool) -> bool {
+        self.candidates.iter().all(|host| {
+            self.impacts.on(&[*host], from, to).iter().all(|Impact { fault, .. }| {
+                fault.certain.is_none() || !fault.is_noticeable(self.run.header) || is_harmless(*host, fault.effect())
+            })
+        })
     }
 
     /// Returns `clue` once for each fault that hit its host from `from` to `to`, the latest first. `moment` decides

@@ -50,9 +50,10 @@ use course::{Course, SLACK};
 use matching::{Match, first_match};
 use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
+use splitbrain_analysis::timeline::Effect;
 use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::writes::WriteFault;
-use splitbrain_core::{Anomaly, Environment, Guarantee, Severity};
+use splitbrain_core::{Anomaly, Environment, Guarantee, Name, Nanos, Severity};
 use terms::Terms;
 
 /// What one run shows about causes.
@@ -215,12 +216,18 @@ impl<'a> Judge<'a> {
     }
 }
 
-/// A job or a turn does harm with its repetition, and an overlap of leaders from its start.
+/// A job or a turn does harm with its repetition, and an overlap of leaders from its start. The clock of a third
+/// replica that has never led has no part in such an overlap. Its other faults may have: its end wakes those that wait
+/// behind it.
 fn is_before_faults(course: &Course, anomaly: &Anomaly) -> bool {
-    course.is_fault_free_until(if course.sources.leader.is_some() {
-        anomaly.from
-    } else {
-        anomaly.to
+    if course.sources.leader.is_none() {
+        return course.is_fault_free_until(anomaly.to);
+    }
+    let is_bystander = |host: Name| {
+        anomaly.hosts.len() > 1 && !anomaly.hosts.contains(&host) && course.reign_before(host, anomaly.from).is_none()
+    };
+    course.is_calm_except(Nanos::ZERO, anomaly.from, |host, effect| {
+        effect == Effect::Clock && is_bystander(host)
     })
 }
 

@@ -107,7 +107,7 @@ fn late_work<'a>(course: &Course, reign: &Reign, anomaly: &Anomaly) -> Option<Cl
 fn double_work<'a>(course: &Course<'a>, host: Name, rival: Name, anomaly: &Anomaly) -> Vec<Clue<'a>> {
     let started = course.start_of(host, anomaly.from);
     let first = course.work_of(host).iter().find(|at| **at >= started);
-    let has_restarted = course.start_of(host, anomaly.to) > anomaly.from - course.notice;
+    let has_restarted = course.has_restarted(host, anomaly.from - course.notice, anomaly.to);
     let clue = Clue::new(Harm::DoubleWork, host, anomaly.from, anomaly.to)
         .beside(rival)
         .measure(Figure::Overlap, anomaly.to - anomaly.from)

@@ -76,7 +76,10 @@ fn repetition<'a>(course: &Course<'a>, key: &str, runs: &[JobRun]) -> Incident<'
         .note(Sign::StillRunning, is_running)
         .note(Sign::BrokenOff, course.sources.has_job_ends && finished.is_none())
         .note(Sign::Complete, was_complete)
-        .note(Sign::Restarted, course.start_of(first.host, to + course.lease) > from)
+        .note(
+            Sign::Restarted,
+            course.has_restarted(first.host, from, to + course.lease),
+        )
         .note(Sign::Calm, is_calm)
         .note(Sign::PassedOn, lock.is_some())
         .note(Sign::CameLate, has_come_late(course, first, second))

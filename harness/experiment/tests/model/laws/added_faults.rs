@@ -1,7 +1,7 @@
 //! A fault that is too small, too early or elsewhere changes no verdict and no cause.
 //!
 //! The programs do exactly what they did without it. It lies in the phase of the faults, and beside no other fault of
-//! its host.
+//! its host. Like each real fault, it waits until the work has shown its rhythm.
 //!
 //! Tolerances:
 //!
@@ -11,12 +11,14 @@ use super::Law;
 use super::edit::{self, REACTION};
 use super::judged::{Harm, Judged};
 use super::tally::{Pair, Tally};
+use splitbrain_analysis::activity::Rhythm;
 use splitbrain_core::event::{FaultStep, RunPhase};
 use splitbrain_core::script::{Cut, ScheduledFault};
 use splitbrain_core::{
     Action, Body, ClockOffset, FaultKind, History, Kind, Link, LinkSet, Name, Nanos, Process, Proof, Skew,
     SkewedClocks, TrafficShape,
 };
+use std::collections::BTreeMap;
 
 const LASTING: Nanos = Nanos::millis(300);
 /// Time from the request for an action to its proof.
@@ -209,7 +211,22 @@ fn free_time(history: &History, host: Name, latest_end: Nanos) -> Option<Nanos> 
     while let Some(fault) = others.iter().find(|fault| fault.from < end && end - length < fault.to) {
         end = fault.from;
     }
-    (edit::start_of(RunPhase::Faults, history)? + length < end).then(|| end - length + ACTING)
+    (edit::start_of(RunPhase::Faults, history)?.max(rhythm_shown(history)) + length < end)
+        .then(|| end - length + ACTING)
+}
+
+/// Returns the time at which the work of each key has shown its rhythm.
+fn rhythm_shown(history: &History) -> Nanos {
+    let mut beats = BTreeMap::<_, Vec<_>>::new();
+    for event in history.events.iter().filter(|event| event.worker().is_some()) {
+        let key = match event.write() {
+            Some((_, write)) => write.key.as_deref(),
+            None => event.without_key().map(|(key, _)| key),
+        };
+        beats.entry(key).or_default().push(event.time);
+    }
+    let shown = beats.values().filter_map(|times| times.get(Rhythm::BEATS as usize - 1));
+    shown.max().copied().unwrap_or_default()
 }
 
 fn with_fault(history: &History, addition: Addition, at: Nanos) -> History {

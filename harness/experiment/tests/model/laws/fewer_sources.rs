@@ -3,6 +3,8 @@
 //! Tolerances:
 //!
 //! - The result may become unknown, and a brief overlap of reigns is no harm.
+//! - The answers of an observer bound the time of each line, and without a claim it answers at other times. Only one of
+//!   the runs may therefore prove a moment of double work after a pause, which excuses it.
 //! - A claim stands for the work that a run cannot see. If work or effects show that an old leader did nothing, its
 //!   claim stays a finding, but only as a hazard. Without them, the same finding is a violation.
 //!
@@ -14,10 +16,12 @@ use super::tally::{Pair, Tally};
 use splitbrain_core::deploy::{Observe, SignalKey};
 use splitbrain_core::sources::Sources;
 use splitbrain_core::witness::Witness;
-use splitbrain_core::{Action, Anomaly, Body, Guarantee, Header, History};
+use splitbrain_core::{Action, Anomaly, Body, Guarantee, Header, History, Nanos, Severity};
 
 /// Returns `None` if the history lacks the source, or if no run could do without it.
 type Removal = fn(&History) -> Option<History>;
+
+const MOMENT: Nanos = Nanos::millis(500);
 
 const REMOVALS: [(&str, Removal); 5] = [
     ("without the witness", without_witness),
@@ -37,7 +41,9 @@ pub fn check(original: &Judged, tally: &mut Tally) {
 
 /// `after` has fewer sources than `before`.
 pub fn compare(change: &str, before: &Judged, after: &Judged, tally: &mut Tally) {
-    let is_graver = |new: &&Anomaly| Some(new.severity) > before.severity() && !is_idle_claim(new, before);
+    let is_graver = |new: &&Anomaly| {
+        Some(new.severity) > before.severity() && !is_idle_claim(new, before) && !is_moment_after_pause(new, after)
+    };
     let graver = after.findings().filter(is_graver).min_by_key(|new| new.rank());
     let difference = graver.map(|new| {
         format!(
@@ -57,6 +63,14 @@ pub fn compare(change: &str, before: &Judged, after: &Judged, tally: &mut Tally)
         },
         difference,
     );
+}
+
+fn is_moment_after_pause(new: &Anomaly, after: &Judged) -> bool {
+    let mut faults = edit::faults(&after.history).into_iter();
+    (new.severity, new.guarantee) == (Severity::Hazard, Guarantee::ExclusiveWork)
+        && faults.any(|fault| {
+            matches!(fault.step.action, Action::Pause { .. }) && fault.from < new.from && new.to < fault.to + MOMENT
+        })
 }
 
 /// Returns `true` if the run with more sources has the same finding about claims, and has seen no harm in the work.

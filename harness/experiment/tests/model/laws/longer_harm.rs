@@ -11,7 +11,7 @@ use super::judged::{Harm, Judged};
 use super::tally::{Pair, Tally};
 use crate::truth::Span;
 use splitbrain_core::witness::LockChange;
-use splitbrain_core::{Anomaly, Body, Event, History, Kind, Nanos};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, History, Kind, Nanos};
 use std::collections::BTreeMap;
 
 const REPETITIONS: u64 = 3;
@@ -21,6 +21,8 @@ pub fn check(original: &Judged, tally: &mut Tally) {
     if original.history.header.plan.deploy.effects.is_none()
         && let Some(harm) = original.gravest()
         && Harm::of(harm) != Harm::Repetition
+        // A time to live that grows has no steady part.
+        && harm.guarantee != Guarantee::BoundedExpiry
         && let Some(part) = steady_part(&original.history, harm)
     {
         let longer = Judged::new(repeated(&original.history, part));
