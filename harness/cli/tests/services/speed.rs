@@ -110,14 +110,10 @@ fn a_step_of_the_clock_moves_a_wait_for_a_time() {
 
 #[test]
 fn what_cannot_follow_a_jump_keeps_the_real_time() {
-    for (work, reason) in [
-        ("os.read(os.open('/proc/uptime', os.O_RDONLY), 1)", "reads /proc/uptime"),
-        ("for _ in range(400_000): os.stat('/usr')", "looks at so many files"),
-    ] {
-        let program = format!("import os, time\nprint('won', flush=True)\ntime.sleep(0.5)\n{work}\ntime.sleep(3600)");
-        let (_, notes) = run_python(&program, "4s", "");
-        assert!(notes.contains(reason), "{notes}");
-    }
+    let work = "os.read(os.open('/proc/uptime', os.O_RDONLY), 1)";
+    let program = format!("import os, time\nprint('won', flush=True)\ntime.sleep(0.5)\n{work}\ntime.sleep(3600)");
+    let (_, notes) = run_python(&program, "4s", "");
+    assert!(notes.contains("reads /proc/uptime"), "{notes}");
 }
 
 const SOCKETS: &str = include_str!("speed/sockets.py");

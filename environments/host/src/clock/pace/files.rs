@@ -70,3 +70,19 @@ fn time_at(bytes: &[u8]) -> Option<i64> {
         .checked_mul(SECOND)?
         .checked_add(nanos.into())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_burst_of_inspections_is_too_long() {
+        let is_too_long = |count: i64, gap: i64| {
+            let mut delay = Delay::default();
+            (0..count).any(|number| delay.is_too_long(number * gap, 0))
+        };
+        assert!(is_too_long(10_000, 2 * COST));
+        assert!(!is_too_long(1_000, 2 * COST));
+        assert!(!is_too_long(1_000_000, MILLI));
+    }
+}
