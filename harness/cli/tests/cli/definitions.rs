@@ -102,3 +102,12 @@ fn wrong_input_is_refused_with_a_remedy() {
     let ran = crate::common::Ran::of(without_programs.env("SPLITBRAIN_CACHE", "empty").output().unwrap());
     assert!(ran.exits(2).err.contains("--fetch installs all programs of mongodb"));
 }
+
+#[test]
+fn a_word_in_the_command_of_a_definition_is_no_file_of_the_user() {
+    let bench = Bench::new();
+    std::fs::write(bench.dir.path().join("corosync.conf"), "").unwrap();
+    let ran = bench.run("run --system pacemaker");
+    let is_refused_for_another_reason = ran.err.contains("error: ") && !ran.err.contains("not uploaded");
+    assert!(is_refused_for_another_reason, "{}", ran.err);
+}

@@ -67,7 +67,10 @@ impl Uploads {
     /// Reads the files that the plan lists for upload. Also changes each path in the plan, so that it points to the
     /// file's copy in the run's folder, or to the original if the file has a secret.
     pub fn read(plan: &mut Plan) -> Result<Uploads, Error> {
-        check_command(&plan.deploy.candidate).map_err(|error| error.masked(&Secrets::from_plan(plan)))?;
+        // The words in the command of a definition do not name files of the current folder.
+        if plan.definition.is_none() {
+            check_command(&plan.deploy.candidate).map_err(|error| error.masked(&Secrets::from_plan(plan)))?;
+        }
         let mut uploads = Uploads::read_files(&plan.deploy)?;
         if !uploads.0.is_empty() {
             let mut sources = Sources::of_plan(plan);
