@@ -207,7 +207,8 @@ impl Removal {
             return;
         }
         let since = *self.chance.get_or_insert(event.position());
-        if let (None, Some(answer)) = (self.proof, state.belief_from_event)
+        if self.proof.is_none()
+            && let Some(answer) = state.belief_from_event
             && self.can_take_over(answer.host, state)
         {
             self.proof = self.prove(answer.host, since, state).map(|at| (answer.host, at));
