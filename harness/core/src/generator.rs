@@ -145,6 +145,8 @@ pub trait Generator {
     fn hold_faults(&mut self, _hosts: Vec<Name>) {}
     /// Heals the open faults before their time. The runner tells only the nemesis.
     fn end_faults(&mut self, _now: Nanos) {}
+    /// Repeats the observations of the final phase, from the time `at`. The runner tells only the workload.
+    fn observe_again(&mut self, _at: Nanos) {}
     /// Returns the time that the workload needs in the final phase beyond its usual limit.
     fn extra_final_time(&self) -> Nanos {
         Nanos::ZERO

@@ -10,6 +10,7 @@
 //! - *heal*: the nemesis heals all faults.
 //! - *recovery*: the loop waits until all hosts agree on one leader, or until the promised recovery time has passed.
 //! - *final*: the loop queries all hosts again, and waits for the storage to confirm every successful client write.
+//!   If an election has just begun, it repeats the queries for the rest of the recovery time.
 //! - *end*: the history is complete.
 //!
 //! A phase extender can prolong the phases *setup* and *recovery*, so that faults meet a system at work, and anomalies
@@ -148,6 +149,7 @@ pub fn execute_run<'a>(
         last_tick: setup.world.now(),
         last_stall: None,
         phase_extension: Nanos::ZERO,
+        recovery_deadline: Nanos::ZERO,
         active_faults: SmallMap::default(),
         input: setup,
         state,
@@ -237,6 +239,8 @@ struct Loop<'a> {
     last_stall: Option<(Nanos, Nanos)>,
     /// Time by which the current phase is extended, for example because the control process was suspended.
     phase_extension: Nanos,
+    /// End of the promised recovery time, once the hosts have agreed within it. Otherwise zero.
+    recovery_deadline: Nanos,
 }
 
 impl Loop<'_> {

@@ -4,7 +4,7 @@
 //! `info`, the client receives a new process number, because the old operation can still take effect. Jepsen uses the
 //! same rule.
 use splitbrain_analysis::keys::Holders;
-use splitbrain_core::agreement::LatestStatuses;
+use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{FaultStep, Kind, RunPhase};
 use splitbrain_core::op::{Answer, Op, Outcome};
@@ -223,6 +223,14 @@ impl RunState {
         let hosts = self.hosts_accepting_operations().filter(|host| !is_ignored(*host));
         self.holders
             .has_recovered(&self.phase_answers, hosts, self.view.phase_start, now)
+    }
+
+    /// Returns `true` if one leader is due, and the answers of the current phase show none or contradict each other.
+    pub fn is_in_election(&self) -> bool {
+        let agreement = self.phase_answers.agreement(self.hosts_accepting_operations());
+        self.holders.sources().has_one_leader()
+            && !self.holders.is_released_often("")
+            && matches!(agreement, Agreement::Disagreed(_))
     }
 
     /// Returns `true` if no operation is pending and the storage has reported all acknowledged writes. The `stored`

@@ -24,6 +24,8 @@ struct Toy {
     count: u64,
     /// Second of the run in which the host answers all operations too late.
     deaf: Option<u64>,
+    /// Times at which the host answers as a follower.
+    vacancy: std::ops::Range<Nanos>,
     /// Whether the host never answers in time.
     is_silent: bool,
     /// Whether all fault actions fail.
@@ -68,12 +70,13 @@ impl World for Toy {
         self.now
     }
     fn submit_operation(&mut self, id: u64, _host: Name, op: Op) {
+        let leads = !self.vacancy.contains(&self.now);
         let status = Status {
-            role: Role::Leader,
+            role: if leads { Role::Leader } else { Role::Follower },
             epoch: Some(Epoch(1)),
             token: None,
-            reign: Some(Reign(1)),
-            leader: Some(n1()),
+            reign: leads.then_some(Reign(1)),
+            leader: leads.then_some(n1()),
         };
         let answer = match (op, self.acknowledges) {
             (Op::Observe, _) => Answer::Status(status),
@@ -141,6 +144,7 @@ impl Generator for Looks {
                 op: Op::Write { value: 1 },
             }),
             Some(RunPhase::Final) if self.done => NextCommand::Done,
+            Some(RunPhase::Final) if now < self.last => NextCommand::Wait(self.last),
             Some(RunPhase::Final) if free => {
                 self.done = true;
                 look
@@ -154,6 +158,10 @@ impl Generator for Looks {
         }
     }
     fn notify(&mut self, _event: &Event) {}
+    fn observe_again(&mut self, at: Nanos) {
+        self.done = false;
+        self.last = at;
+    }
 }
 
 /// Nemesis that injects one fault 500 ms after the start of the faults phase. The fault is a pause of the
@@ -275,6 +283,24 @@ fn phases_are_in_order() {
             .any(|e| matches!(e.body, Body::Heal(_)) && e.kind == Kind::Ok),
         "what was injected is healed"
     );
+}
+
+#[test]
+fn the_final_phase_outlasts_an_election_but_not_the_recovery_time() {
+    let start_of = |phase, events: &[Event]| events.iter().find(|e| e.body == Body::Phase { phase }).unwrap().time;
+    let began = start_of(RunPhase::Final, &check(Toy::new(vec![])).1);
+    for (length, last_role) in [(SEC * 4, Role::Leader), (SEC * 60, Role::Follower)] {
+        let (_, events) = check(Toy {
+            vacancy: began..began + length,
+            ..Toy::new(vec![])
+        });
+        let last = events.iter().rev().find_map(|event| match event.body {
+            Body::Observe { answer, .. } => answer,
+            _ => None,
+        });
+        assert_eq!(last.unwrap().role, last_role);
+        assert!(start_of(RunPhase::End, &events) < began + SEC * 6);
+    }
 }
 
 #[test]

@@ -213,7 +213,7 @@ impl Generator for Workload {
             return NextCommand::Wait(Nanos::MAX);
         };
         if phase == RunPhase::Final {
-            let next = match self.schedule.final_observation(view) {
+            let next = match self.schedule.final_observation(now, view) {
                 NextCommand::Done => self.close(view),
                 next => next,
             };
@@ -316,6 +316,10 @@ impl Generator for Workload {
         self.clients
             .as_ref()
             .is_some_and(|clients| clients.is_served_without_leader(since))
+    }
+
+    fn observe_again(&mut self, at: Nanos) {
+        self.schedule.observe_again(at);
     }
 
     fn extra_final_time(&self) -> Nanos {

@@ -19,6 +19,8 @@ pub(crate) struct PollSchedule {
     next: Vec<[Nanos; ClientKind::ALL.len()]>,
     /// Hosts that were already observed in the final phase.
     observed: BTreeSet<Name>,
+    /// Time before which the final phase observes no host.
+    resumes_at: Nanos,
     /// Number of failed final observations that are still repeated.
     pub(crate) repetitions: u64,
 }
@@ -39,6 +41,7 @@ impl PollSchedule {
             hosts: hosts.iter().filter(|h| h.accepts_operations).map(|h| h.name).collect(),
             next: vec![Default::default(); hosts.len()],
             observed: BTreeSet::new(),
+            resumes_at: Nanos::ZERO,
             repetitions: 0,
         }
     }
@@ -69,9 +72,18 @@ impl PollSchedule {
         }
     }
 
+    /// Begins a further round of final observations at the time `at`.
+    pub(crate) fn observe_again(&mut self, at: Nanos) {
+        self.observed.clear();
+        self.resumes_at = at;
+    }
+
     /// Returns the next status request (`observe`) for the final phase of the run. Each ready host is observed once in
-    /// this phase.
-    pub(crate) fn final_observation(&mut self, view: &RunView) -> NextCommand {
+    /// a round.
+    pub(crate) fn final_observation(&mut self, now: Nanos, view: &RunView) -> NextCommand {
+        if now < self.resumes_at {
+            return NextCommand::Wait(self.resumes_at);
+        }
         let mut left = self.hosts.iter().filter(|&host| !self.observed.contains(host));
         let Some(&host) = left.find(|&host| view.ready_hosts.contains(host)) else {
             let is_open = |host: &Name| view.ready_hosts.contains(host) && !view.can_invoke(*host, ClientKind::Observe);

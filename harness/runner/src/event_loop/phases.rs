@@ -8,6 +8,8 @@ use splitbrain_core::world::START_WAIT_FACTOR;
 
 /// Real time for an action that the environment has begun. The environment has its own limits, and notices a lost host.
 const MAX_ACTION_WAIT: Nanos = Nanos::secs(90);
+/// Time between two rounds of questions in the final phase.
+const FINAL_ROUND_GAP: Nanos = Nanos::millis(200);
 
 impl Loop<'_> {
     #[inline]
@@ -124,6 +126,16 @@ impl Loop<'_> {
         self.phase() == next
     }
 
+    /// Ends the run, or asks the hosts again. Answers from the middle of an election would leave it without a verdict.
+    fn end_unless_in_election(&mut self, now: Nanos) {
+        if now < self.recovery_deadline && self.state.is_in_election() {
+            self.phase_extension = now - self.state.view.phase_start;
+            self.input.workload.observe_again(now + FINAL_ROUND_GAP);
+        } else {
+            self.enter(RunPhase::End);
+        }
+    }
+
     /// Starts the next phase if the current phase has ended.
     pub(super) fn advance(&mut self, now: Nanos) -> bool {
         let is_ending = self.failure.is_some() || self.interrupted;
@@ -187,17 +199,17 @@ impl Loop<'_> {
                 None => return self.enter_unless_prolonged(RunPhase::Final, now),
             },
             RunPhase::Recovery if self.stonith.is_blocking_new_leader() => return false,
+            RunPhase::Recovery if is_served() => return self.enter_unless_prolonged(RunPhase::Final, now),
             RunPhase::Recovery
-                if is_served()
-                    || self
-                        .state
-                        .has_recovered(now, |host| self.restarts.has_given_up_on(host)) =>
+                if self
+                    .state
+                    .has_recovered(now, |host| self.restarts.has_given_up_on(host)) =>
             {
+                self.recovery_deadline = self.phase_end();
                 return self.enter_unless_prolonged(RunPhase::Final, now);
             }
-            RunPhase::Final if over || (is_idle() && self.state.are_operations_finished()) => {
-                self.enter(RunPhase::End);
-            }
+            RunPhase::Final if over => self.enter(RunPhase::End),
+            RunPhase::Final if is_idle() && self.state.are_operations_finished() => self.end_unless_in_election(now),
             _ => return false,
         }
         true
