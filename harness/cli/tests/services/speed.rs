@@ -110,10 +110,15 @@ fn a_step_of_the_clock_moves_a_wait_for_a_time() {
 
 #[test]
 fn what_cannot_follow_a_jump_keeps_the_real_time() {
-    let work = "os.read(os.open('/proc/uptime', os.O_RDONLY), 1)";
-    let program = format!("import os, time\nprint('won', flush=True)\ntime.sleep(0.5)\n{work}\ntime.sleep(3600)");
-    let (_, notes) = run_python(&program, "4s", "");
-    assert!(notes.contains("reads /proc/uptime"), "{notes}");
+    for (work, reason) in [
+        ("os.read(os.open('/proc/uptime', os.O_RDONLY), 1)", "reads /proc/uptime"),
+        ("for _ in range(20_000): os.stat('/usr')", "looks at so many files"),
+    ] {
+        // The setup waits for the line, so the work is done however slow the machine is.
+        let program = format!("import os, time\ntime.sleep(0.1)\n{work}\nprint('won', flush=True)\ntime.sleep(3600)");
+        let (_, notes) = run_python(&program, "2s", "");
+        assert!(notes.contains(reason), "{notes}");
+    }
 }
 
 const SOCKETS: &str = include_str!("speed/sockets.py");

@@ -31,6 +31,9 @@ pub(super) struct Delay {
 
 impl Delay {
     /// Adds an inspection. Returns `true` if the delay exceeds five times the `slack` of timers.
+    ///
+    /// `now` is the sum of the skipped time and the processor time of the process. Real time would also count the
+    /// waits for a processor, and so hide the delay on an overloaded machine, where it is longest.
     pub fn is_too_long(&mut self, now: i64, slack: i64) -> bool {
         self.sum = (self.sum - (now - self.last) / HARMLESS_PART).max(0) + COST;
         self.last = now;

@@ -17,6 +17,7 @@ use super::window::{TimerRole, Window, keeps_house};
 use super::{blocked, redis, waits};
 use crate::clock::regs::Regs;
 use crate::clock::skew_params;
+use crate::linux::activity::processor_time;
 use crate::linux::tree::read_proc;
 use nix::errno::Errno;
 use std::fs::File;
@@ -187,7 +188,7 @@ impl Tracer {
         if thread
             .delay
             .as_mut()
-            .is_some_and(|delay| delay.is_too_long(self.line.now(), slack))
+            .is_some_and(|delay| delay.is_too_long(self.line.lead + processor_time(pid), slack))
         {
             self.note_obstacle(pid, "looks at so many files that the tracer slows its work down");
         }
