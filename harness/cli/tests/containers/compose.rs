@@ -118,21 +118,21 @@ services:
     command:
       - bash
       - -c
-      - 'echo >>/lives; [ $$HOSTNAME != app-1 ] || echo leader; while sleep 0.1;
+      - 'echo >>/lives; [ $$HOSTNAME != app-1 ] || echo leader; echo start $$(wc -l </lives); while sleep 0.1;
         do timeout 0.3 bash -c "echo $$HOSTNAME life $$(wc -l </lives) >/dev/tcp/sink/7000"; done'
 volumes:
   data:
 x-splitbrain:
-  time-limit: 12s
+  time-limit: 90s
   deploy:
     candidate: { observe: { elected: "^leader$$" } }
     effects:
       on: sink
       command: "test -n \"$$DB_PASSWORD\" && yes app-1 | head -n 3 >>/data/rows && cat /data/rows"
   script:
-    - { at: 1s, lasting: 10s, fault: partition, target: "host:app-1" }
-    - { at: 2s, lasting: 500ms, fault: kill, target: "host:app-1" }
-    - { at: 7s, lasting: 5s, fault: kill, target: "host:app-1" }
+    - { episode: 1, at: 1s, lasting: 80s, until: "log:start 3", fault: partition, target: "host:app-1" }
+    - { episode: 1, at: 2s, lasting: 500ms, fault: kill, target: "host:app-1" }
+    - { episode: 1, when: "log:start 2", delay: 1s, lasting: 500ms, fault: kill, target: "host:app-1" }
 "#;
 
 fn project() -> (Bench, std::process::Command) {
