@@ -17,7 +17,6 @@ use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
 use splitbrain_search::series::{append, episode_ends};
 use std::path::{Path, PathBuf};
 
-/// The longest `time-limit` of a plan.
 /// Guarantees for which the key `excuse` of a scenario counts.
 const EXCUSABLE: [Guarantee; 4] = [
     Guarantee::Exclusion,
