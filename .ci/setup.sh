@@ -133,18 +133,6 @@ start_fetch() {
     start fetch 0 "$script"
 }
 
-# Installs the programs of the test cluster, and names their folder in SPLITBRAIN_KUBERNETES.
-install_kubernetes() {
-    if [ -z "${SPLITBRAIN_MIRROR:-}${SPLITBRAIN_KUBERNETES:-}" ] && need micromamba; then
-        micromamba create --yes --quiet --prefix "$tools-kubernetes" --override-channels -c conda-forge \
-            kubernetes-{server,node,client}=1.34.3
-        export SPLITBRAIN_KUBERNETES=$tools-kubernetes/bin
-    fi
-    # The test would otherwise build its own copy of `fetch`.
-    [ -n "${SPLITBRAIN_KUBERNETES:-}" ] || SPLITBRAIN_KUBERNETES=$("$splitbrain" fetch kubernetes)
-    export SPLITBRAIN_KUBERNETES
-}
-
 # Ends the last stage, and repeats the results and the errors of all jobs.
 summarize() {
     stage "summary"

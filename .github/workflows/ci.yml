@@ -13,7 +13,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-go@v6
         with: { go-version: "1.26" }
-      # .ci/run installs the Kubernetes programs with micromamba.
+      # .ci/run installs Compose and cargo-deny with micromamba.
       - uses: mamba-org/setup-micromamba@v2
       # By default, Ubuntu forbids user namespaces without root. The local environment needs user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
