@@ -20,6 +20,9 @@
 //!
 //! The limit is the recovery bound, and at least three notice times. Open double work also gets the time of a proof,
 //! and a gap gets the recovery bound from its start.
+//!
+//! **Episodes.** An episode in `await-verdict` waits as the end of a run would. It never begins if the run has a finding,
+//! or if harm may be under way after half of the recovery bound. The recovery phase then looks for the proof.
 use crate::checker::Checker;
 use crate::clean_takeover::CleanTakeover;
 use crate::convergence;
@@ -30,10 +33,10 @@ use crate::takeovers::Takeovers;
 use splitbrain_analysis::activity::Rhythm;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::generator::PhaseExtender;
+use splitbrain_core::generator::{Admission, PhaseExtender};
 use splitbrain_core::plan::Subject;
 use splitbrain_core::sources::Cadence;
-use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos};
+use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos, Severity};
 use std::collections::BTreeMap;
 
 /// Number of lines of a host that should not work, with which a proof of double work has some to spare.
@@ -54,7 +57,8 @@ pub fn phase_extender(header: &Header) -> Option<Box<dyn PhaseExtender>> {
     let signal = header.plan.deploy.judged_signal();
     let awaits_takeover = header.plan.awaits_takeover();
     // In a discovery run, `init` chooses the times of the faults. Its hosts include servers, which send no request.
-    if signal.map_or(!awaits_takeover, |signal| signal.survey) {
+    let awaits_verdict = !header.plan.await_verdict.is_empty();
+    if signal.map_or(!awaits_takeover && !awaits_verdict, |signal| signal.survey) {
         return None;
     }
     Some(Box::new(OpenAnomalies {
@@ -70,6 +74,7 @@ pub fn phase_extender(header: &Header) -> Option<Box<dyn PhaseExtender>> {
         last_stray: None,
         unexcused: None,
         next_job_check: Nanos::ZERO,
+        events: awaits_verdict.then(Vec::new),
     }))
 }
 
@@ -91,6 +96,8 @@ struct OpenAnomalies {
     /// Time of the first stray line that no fault can excuse, and the number of these lines.
     unexcused: Option<(Nanos, u32)>,
     next_job_check: Nanos,
+    /// The history so far, if an episode needs its verdict.
+    events: Option<Vec<Event>>,
 }
 
 impl OpenAnomalies {
@@ -248,10 +255,26 @@ impl OpenAnomalies {
             header.plan.deploy.effects.is_some() && !sources.has_job_rows && self.state.sources.work.is_none();
         is_blind && now < excuses::last_end_of_bounded(&self.state, Guarantee::OrderedEffects)
     }
+
+    /// Returns `true` if faults that were healed at `healed` have not had the time to show all their effects.
+    fn awaits_effects(&mut self, healed: Nanos, now: Nanos) -> bool {
+        self.awaits_work(healed, now)
+            || self.awaits_rare_work(now)
+            || self.awaits_retransmission(now)
+            || self.has_excused_effects(now)
+            || self.has_open_job(now)
+    }
+
+    fn has_finding(&self) -> bool {
+        let verdicts = crate::judge(&self.state.header, self.events.iter().flatten());
+        let mut anomalies = verdicts.iter().flat_map(|verdict| &verdict.anomalies);
+        anomalies.any(|anomaly| anomaly.severity == Severity::Violation || !anomaly.is_brief_overlap())
+    }
 }
 
 impl PhaseExtender for OpenAnomalies {
     fn notify(&mut self, event: &Event) {
+        self.events.iter_mut().for_each(|events| events.push(event.clone()));
         self.state.apply_event(event);
         self.holders.apply_event(event);
         self.clean_takeover.apply_event(event, &self.state);
@@ -293,13 +316,23 @@ impl PhaseExtender for OpenAnomalies {
         let awaits_merger = self.state.promise_for(Guarantee::Convergence).is_some()
             && (self.state.beliefs.leaders().iter().count() > 1 || self.has_stray_work(now))
             && now < convergence::deadline(&self.state, began);
-        let mut is_open = || {
-            self.awaits_work(began, now)
-                || self.awaits_rare_work(now)
-                || self.awaits_retransmission(now)
-                || self.has_excused_effects(now)
-                || self.has_open_job(now)
-        };
-        awaits_proof || has_open_gap || awaits_merger || (now < began + limit && is_open())
+        awaits_proof || has_open_gap || awaits_merger || (now < began + limit && self.awaits_effects(began, now))
+    }
+
+    fn admit_episode(&mut self, recovered: Nanos, now: Nanos) -> Admission {
+        // Some effects of a fault show only when a timer of the system expires.
+        if now < recovered + self.state.header.failure_timeout() {
+            return Admission::Later;
+        }
+        let is_open =
+            self.has_stray_work(now) || recovery::has_open_gap(now, &self.state) || self.awaits_effects(recovered, now);
+        let patience = Nanos(self.state.max_recovery_time().unwrap_or_default().0 / 2);
+        if is_open && now < recovered + patience {
+            Admission::Later
+        } else if is_open || self.has_finding() {
+            Admission::Never
+        } else {
+            Admission::Now
+        }
     }
 }

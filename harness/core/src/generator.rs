@@ -163,4 +163,17 @@ pub trait PhaseExtender {
     fn held_hosts(&self, now: Nanos) -> Vec<Name>;
     /// Returns `true` once when the open faults have nothing more to show.
     fn ends_faults(&mut self, now: Nanos) -> bool;
+    /// Decides about an episode in `await-verdict`. The hosts have agreed on a leader at the time `recovered`.
+    fn admit_episode(&mut self, recovered: Nanos, now: Nanos) -> Admission;
+}
+
+/// Whether the next episode may begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// The earlier faults can still show something.
+    Later,
+    /// They have done no harm.
+    Now,
+    /// They have done harm, or may have. A further fault could repair it before it is proven.
+    Never,
 }

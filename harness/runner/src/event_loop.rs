@@ -31,6 +31,7 @@
 //! cause a false violation.
 mod actions;
 mod calendar;
+mod episodes;
 mod fence_requests;
 mod pace;
 mod phases;
@@ -157,6 +158,7 @@ pub fn execute_run<'a>(
         watcher,
         pace,
         calendar,
+        episode_gate: episodes::EpisodeGate::of(plan),
         follows_exits: plan.follows_exits(),
         heartbeat,
         is_prolonged: false,
@@ -201,6 +203,7 @@ struct Loop<'a> {
     pace: Option<pace::Pace>,
     /// `None` unless the plan has a schedule.
     calendar: Option<Box<calendar::Calendar>>,
+    episode_gate: episodes::EpisodeGate,
     follows_exits: bool,
     /// Zero if the hosts are always asked often.
     heartbeat: Nanos,
@@ -271,6 +274,7 @@ impl Loop<'_> {
                 self.input.nemesis.end_faults(now);
             }
         }
+        self.advance_episodes(now);
         let wake = self.run_generators(now);
         self.generators_done = wake.is_none();
         if self.reconfiguration.is_some() {

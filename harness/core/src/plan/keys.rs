@@ -81,6 +81,10 @@ pub struct Written {
     /// Default: `true` in a scenario on real hosts; otherwise `false`.
     #[serde(skip_serializing_if = "is_default")]
     pub await_takeover: Option<bool>,
+    /// Numbers of the episodes that begin only if the run [has no finding so far](scenarios.md#shared-clusters).
+    /// Default: none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub await_verdict: Option<Vec<u32>>,
     /// Scenarios that the script comes from, for reports. Default: none.
     #[serde(skip_serializing_if = "is_default")]
     pub from_scenario: Option<String>,
@@ -219,6 +223,9 @@ pub struct Plan {
     /// The key `await-takeover`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub await_takeover: Option<bool>,
+    /// The key `await-verdict`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub await_verdict: Vec<u32>,
     /// The key `from-scenario`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_scenario: Option<String>,
@@ -287,6 +294,7 @@ impl Plan {
             upgrade_to: None,
             check_standbys: None,
             await_takeover: None,
+            await_verdict: Vec::new(),
             from_scenario: None,
             end_early: Vec::new(),
             speed: None,
@@ -321,7 +329,7 @@ impl Written {
     pub fn over(self, mut plan: Plan) -> Plan {
         overlay!(self => plan;
             name, system, environment, nodes, candidates, workload, storage, time_limit, rate, end_early, script, hosts,
-            docker, kubernetes, vagrant;
+            docker, kubernetes, vagrant, await_verdict;
             stonith, seed, mutant, upgrade_to, check_standbys, await_takeover, speed, speed_after, speed_before,
             from_scenario,
             definition);
