@@ -18,7 +18,7 @@ from pathlib import Path
 FIRSTS = {
     "first finding": r"^(\S+: |run \d+: )?(unconfirmed )?(\S+ )?(violation|hazard): ",
     "first row with a confirmed finding": r"^\S+: (violation|hazard): |^ +(violation|hazard)  ",
-    "first cause": r"(^|; )(cause|limit) [a-z-]+( \(not a bug\))?: ",
+    "first cause": r"(^ *|; )(cause|limit) [a-z-]+( \(not a bug\))?: ",
 }
 ESTIMATE = re.compile(r"^(?:the scorecard begins|\d+ s: \d+ of \d+ rows).* about (\d+) (s|min)")
 

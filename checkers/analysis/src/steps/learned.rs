@@ -1,4 +1,4 @@
-//! Learns the steps of a program from its runs. Nothing here knows what a lock is.
+//! Learns the steps of a program from its runs.
 use super::winner;
 use crate::grants::GrantLog;
 use crate::unread::UnreadConnections;
@@ -6,7 +6,7 @@ use crate::writers::with_reigns;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::sources::{Cadence, Sources};
-use splitbrain_core::steps::{StepEvent, WATCH};
+use splitbrain_core::steps::{StepEvent, WATCH, without_values};
 use splitbrain_core::writes::{WriteOutcome, WriteProtocol};
 use splitbrain_core::{Action, Body, Event, Header, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +74,8 @@ pub struct Seen {
     pub leads_to_work: u64,
     /// Whether it reads an object that the work changes.
     pub reads_work: bool,
+    /// Whether it names a lock that a witness has seen, or calls a function for locks.
+    pub touches_lock: bool,
 }
 
 /// The steps of some runs.
@@ -256,6 +258,8 @@ impl Learned {
         let most = work.clone().count() * 4;
         let is_routine = |step: &StepEvent| counts.get(&step.step).is_some_and(|count| *count > most);
         let work: BTreeSet<_> = work.map(|step| step.object().to_lowercase()).collect();
+        let grants = moments.grants.grants().iter();
+        let locks: BTreeSet<_> = grants.map(|grant| without_values(grant.key())).collect();
         for (host, mut steps) in std::mem::take(&mut moments.steps) {
             steps.sort_by_key(|step| step.sent);
             let mut last_changes = BTreeMap::new();
@@ -305,6 +309,7 @@ impl Learned {
                 seen.leads_to_work +=
                     u64::from(leads_to_work && !outside[index] && !step.is_work && moments.sources.leader.is_none());
                 seen.reads_work |= step.reads && work.contains(&step.object().to_lowercase());
+                seen.touches_lock |= step.is_lock_call() || locks.contains(step.object());
                 let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2)
                     || moments
                         .beliefs
@@ -337,6 +342,7 @@ impl Learned {
             seen.surrounds += more.surrounds;
             seen.leads_to_work += more.leads_to_work;
             seen.reads_work |= more.reads_work;
+            seen.touches_lock |= more.touches_lock;
         }
     }
 }

@@ -286,7 +286,7 @@ pub fn trials_of_members(members: usize) -> Vec<Trial> {
         .collect()
 }
 
-/// Returns all trials of these steps. The most promising one is first.
+/// Returns all trials of these steps. Those that touch the lock are first, and among them the most promising one.
 pub fn trials(learned: &Learned) -> Vec<Trial> {
     let mut all = Vec::new();
     for ((situation, step), seen) in &learned.steps {
@@ -308,6 +308,7 @@ pub fn trials(learned: &Learned) -> Vec<Trial> {
             };
             // Among equals, a rare request is more likely that of a lock than one of a poll.
             let place = rank(seen, situation, disturbance, long).map(|rank| (rank, seen.count));
+            let place = place.map(|place| (!seen.touches_lock, place));
             all.extend(place.map(|place| (place, Trial { situation, fault })));
         }
     }
