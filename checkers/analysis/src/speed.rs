@@ -21,6 +21,18 @@ pub struct SpeedLog {
 }
 
 impl SpeedLog {
+    /// Returns one of this number of equal parts of the run.
+    pub fn share(&self, parts: u64) -> SpeedLog {
+        let part = |time: Nanos| Nanos(time.0 / parts);
+        SpeedLog {
+            time: part(self.time),
+            real: part(self.real),
+            setup: part(self.setup),
+            real_setup: part(self.real_setup),
+            ..self.clone()
+        }
+    }
+
     /// Reads a history.
     pub fn of(events: &[Event]) -> SpeedLog {
         let mut log = SpeedLog::default();

@@ -33,6 +33,8 @@ struct Reporter {
     is_scoring: bool,
     /// The kinds of finding that were shown as unconfirmed.
     announced: BTreeSet<FindingKind>,
+    /// The headlines of the causes that were shown.
+    named_causes: BTreeSet<String>,
 }
 
 /// Executes `work` with a harness that shows its progress and handles interrupts.
@@ -56,6 +58,7 @@ pub fn with_progress<T>(
         system: String::new(),
         is_scoring: false,
         announced: BTreeSet::new(),
+        named_causes: BTreeSet::new(),
     });
     let harness = Harness::of_the_binary(store).with_progress(move |progress| {
         show(
@@ -83,6 +86,7 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
         system,
         is_scoring,
         announced,
+        named_causes,
     } = reporter;
     let has_only_rows = *detail == Detail::Rows;
     match progress {
@@ -152,7 +156,12 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
             let text = format!("{scenario}{colon}unconfirmed {}: {}", finding.kind, finding.title);
             line.print_permanent_line(&truncate_text(&text, 600));
         }
-        Progress::ScenarioEnded { row, .. } => line.print_permanent_line(&scorecard::progress_line(row)),
+        Progress::ScenarioEnded { row, causes, .. } => {
+            line.print_permanent_line(&scorecard::progress_line(row));
+            for cause in causes.iter().filter(|cause| named_causes.insert(cause.to_string())) {
+                line.print_permanent_line(&format!("{:13}{cause}", ""));
+            }
+        }
         Progress::Found { run, finding } => {
             line.print_permanent_line(&format!("run {run}: {}: {}", finding.kind, finding.title));
         }

@@ -79,6 +79,8 @@ pub enum Progress<'a> {
     ScenarioEnded {
         /// Row of the scenario so far.
         row: &'a Row,
+        /// Headlines of the causes of its finding.
+        causes: &'a [String],
     },
     /// A search has found a new kind of anomaly, which follows from no violation of the same run.
     Found {

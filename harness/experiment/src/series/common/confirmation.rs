@@ -4,7 +4,7 @@
 //! exception is a time bound that was exceeded while the machine was overloaded. Such a *doubtful* violation counts
 //! only if a fresh cluster shows it too.
 use crate::error::Error;
-use crate::series::executor::{FinishedRun, FreshRuns};
+use crate::series::executor::{FinishedRun, FreshRuns, headlines};
 use splitbrain_core::{Plan, Validity};
 use splitbrain_search::statistics::ReproductionRate;
 use splitbrain_search::{Finding, FindingKind, plan_of_episode};
@@ -25,7 +25,7 @@ pub struct Confirmed {
     pub doubts: Vec<Finding>,
     /// Whether `run` must be stored, even if it shows nothing new.
     pub is_needed: bool,
-    /// What the run proves about each row that has shared its cluster.
+    /// What the run proves about each row that has begun on its cluster.
     pub parts: Vec<Option<FinishedRun>>,
 }
 
@@ -96,7 +96,7 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Confirmer {
     /// Repeats the run of a row if it has a doubtful violation that no row with the same causes has repeated.
     pub fn confirm_row(&self, plan: &Plan, mut run: FinishedRun, fresh: impl FreshRuns) -> Result<Confirmed, Error> {
-        let causes = run.causes();
+        let causes = headlines(&run.reading);
         run.observation.doubtful.retain(|kind| {
             let root = run.consequences.cause_of(kind).unwrap_or(kind);
             causes.is_empty() || !lock(&self.repeated).contains(&(root.clone(), causes.clone()))

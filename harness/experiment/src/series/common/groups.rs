@@ -1,12 +1,13 @@
 //! Splits a run whose cluster has served several rows into one part for each row.
 use crate::harness::Harness;
 use crate::runs::judge::Run;
-use crate::series::executor::{FinishedRun, remarks};
+use crate::series::executor::{COVERAGE, FinishedRun, is_of_reach, remarks};
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::{Body, Event, History, Kind, Plan, Process, Validity};
+use splitbrain_core::{Body, Event, History, Kind, Nanos, Plan, Process, Severity, Validity, Verdict};
 use splitbrain_report::causes::{Reading, Sketch};
 use splitbrain_search::Observation;
 use splitbrain_search::series::episode_ends;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The figures that belong to a part of a run.
@@ -56,64 +57,101 @@ fn window(events: &[Event], numbers: &Range<u32>) -> Vec<Event> {
     own
 }
 
-/// Returns what the run of a group proves about each member: a run that it has survived, or nothing.
+/// Returns the checkers that have a finding, each with its severity.
+fn findings(verdicts: &[Verdict]) -> BTreeSet<(&str, Severity)> {
+    let anomalies = verdicts.iter().flat_map(|verdict| {
+        let own = verdict.anomalies.iter();
+        let own = own.filter(|anomaly| anomaly.severity == Severity::Violation || !anomaly.is_brief_overlap());
+        own.map(|anomaly| (verdict.checker.as_str(), anomaly.severity))
+    });
+    anomalies.collect()
+}
+
+/// Returns `true` if the last checks of a run have a finding of their own, which any row can have caused.
+fn has_final_finding(harness: &Harness, run: &Run) -> bool {
+    let all = findings(&run.verdicts);
+    let History { header, events, .. } = &run.history;
+    let is_final = |event: &Event| event.body == Body::Phase { phase: RunPhase::Final };
+    let earlier = &events[..events.iter().position(is_final).unwrap_or(0)];
+    !all.is_empty() && !all.is_subset(&findings(&harness.registry.judge(header, earlier)))
+}
+
+/// Returns what the run of a group proves about each member that has begun: a run that it has survived, or nothing.
+///
+/// A row has survived if its faults had an effect, no anomaly touches its time, and no finding came before it. The
+/// final checks count for all rows, so they must have a verdict, and no finding of their own.
 pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Member]) -> Vec<Option<FinishedRun>> {
-    let seen = &run.observation;
-    let has_verdict = run.validity_without_idle_kinds.unwrap_or(seen.validity) < Validity::Unknown;
-    let is_clean = has_verdict && seen.failure.is_none() && seen.findings.iter().all(|finding| finding.kind.brief);
-    let folder = if is_clean {
-        run.folder
-            .as_ref()
-            .map(|folder| folder.path().join(&plan.name).join("latest"))
-    } else {
-        None
-    };
-    let Some((Ok(Run { history, verdicts, .. }), folder)) = folder.map(|folder| (harness.check(&folder), folder))
-    else {
-        return Vec::new();
-    };
-    let effective = seen.count_by_episode(&run.effective_faults);
-    let part = |(numbers, (_, alone)): (Range<u32>, &Member)| {
+    let effective = run.observation.count_by_episode(&run.effective_faults);
+    let begun = episodes(members).zip(members);
+    let begun: Vec<_> = begun
+        .filter(|(numbers, _)| effective.contains_key(&numbers.start))
+        .collect();
+    let folder = run
+        .folder
+        .as_ref()
+        .map(|store| store.path().join(&plan.name).join("latest"));
+    let judged = folder.and_then(|folder| harness.check(&folder).ok());
+    let is_whole = |verdict: &Verdict| verdict.total_anomalies == verdict.anomalies.len() as u64;
+    let has_verdict = run.observation.failure.is_none() && !run.was_cut_short && run.lead.is_none();
+    let judged = judged.filter(|judged| has_verdict && judged.verdicts.iter().all(is_whole));
+    let judged = judged.filter(|judged| !has_final_finding(harness, judged));
+    let count = begun.len();
+    let part = |(position, (numbers, (_, alone))): (usize, (Range<u32>, &Member))| {
+        let judged = judged.as_ref()?;
+        // The run has ended at its first finding, so only its last row can have one.
+        let has_finding = position + 1 == count && !findings(&judged.verdicts).is_empty();
         let injected: usize = effective.range(numbers.clone()).map(|(_, count)| count).sum();
-        let has_overlap = seen
-            .findings
-            .iter()
-            .any(|finding| seen.episode_of(finding).is_some_and(|number| numbers.contains(&number)));
-        if injected < alone.script.len() {
+        if has_finding || injected < alone.script.len() {
             return None;
         }
-        let events = window(&history.events, &numbers);
-        let mut judged = harness.judge(
-            History {
-                events,
-                ..history.clone()
-            },
-            &folder,
-        );
-        let figures = judged.verdicts.iter().flat_map(|verdict| &verdict.measurements);
-        let figures = figures.filter(|figure| FIGURES.contains(&figure.name.as_str()));
-        let mut part = FinishedRun::new(Observation::default(), Default::default());
-        part.figures = figures.map(|figure| (figure.name.clone(), figure.value)).collect();
-        // The plan of the window still has the steps of the other members.
-        let has_step = alone.script.iter().any(|fault| fault.step_fault().is_some());
-        judged
-            .verdicts
-            .retain(|verdict| has_step || verdict.checker != splitbrain_elections::STEPS);
-        part.remarks = remarks(&judged.history, &judged.verdicts);
-        if has_overlap {
-            part.observation.findings.extend(seen.findings.iter().cloned());
+        let mut part = survived_part(harness, judged, &numbers, alone)?;
+        let zeros = run.figures.iter().filter(|(_, value)| **value == 0.0);
+        for (name, _) in zeros.filter(|(name, _)| !FIGURES.contains(&name.as_str())) {
+            part.figures.insert(name.clone(), 0.0);
         }
-        // A window lacks the faults that explain its setup, so only the verdicts of the whole run count.
-        judged.verdicts.clone_from(&verdicts);
-        judged.verdicts.iter_mut().for_each(|verdict| verdict.anomalies.clear());
-        part.reading = judged.render(Reading::of);
-        part.reading.sketch.iter_mut().for_each(Sketch::cut_setup);
-        part.effects = alone.script.iter().map(|fault| (fault.fault.family(), true)).collect();
-        part.duration = run.duration / members.len() as u32;
-        part.speed = run.speed.clone();
+        part.duration = run.duration / count as u32;
+        part.speed = run.speed.share(count as u64);
         Some(part)
     };
-    episodes(members).zip(members).map(part).collect()
+    begun.into_iter().enumerate().map(part).collect()
+}
+
+/// Returns the episodes `numbers` as a run of the plan `alone`, unless they have an anomaly or have tested nothing.
+fn survived_part(harness: &Harness, whole: &Run, numbers: &Range<u32>, alone: &Plan) -> Option<FinishedRun> {
+    let Run { history, verdicts, .. } = whole;
+    let start_of = |number| first_fault(&history.events, number).map(|at| history.events[at].time);
+    let from = start_of(numbers.start)?;
+    let to = start_of(numbers.end).unwrap_or(Nanos::MAX);
+    let mut anomalies = verdicts.iter().flat_map(|verdict| &verdict.anomalies);
+    if anomalies.any(|anomaly| anomaly.from < to && from <= anomaly.to) {
+        return None;
+    }
+    let mut header = history.header.clone();
+    header.plan.script.clone_from(&alone.script);
+    let events = window(&history.events, numbers);
+    let own = History {
+        header,
+        events,
+        ..history.clone()
+    };
+    let mut judged = harness.judge(own, whole.dir.as_ref()?);
+    let is_untested = |verdict: &Verdict| {
+        verdict.validity == Validity::Unknown && (verdict.checker == COVERAGE || is_of_reach(verdict))
+    };
+    if judged.verdicts.iter().any(is_untested) {
+        return None;
+    }
+    let figures = judged.verdicts.iter().flat_map(|verdict| &verdict.measurements);
+    let figures = figures.filter(|figure| FIGURES.contains(&figure.name.as_str()));
+    let mut part = FinishedRun::new(Observation::default(), Default::default());
+    part.figures = figures.map(|figure| (figure.name.clone(), figure.value)).collect();
+    part.remarks = remarks(&judged.history, &judged.verdicts);
+    // A window lacks the faults that explain its setup, so it can have anomalies that the whole run lacks.
+    judged.verdicts.iter_mut().for_each(|verdict| verdict.anomalies.clear());
+    part.reading = judged.render(Reading::of);
+    part.reading.sketch.iter_mut().for_each(Sketch::cut_setup);
+    part.effects = alone.script.iter().map(|fault| (fault.fault.family(), true)).collect();
+    Some(part)
 }
 
 /// Returns the position of the first fault of an episode. What happens in the wait for it follows from earlier faults.

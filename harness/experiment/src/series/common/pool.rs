@@ -253,14 +253,18 @@ pub fn run_on_hosts(
             lock(forecast).end(plan.seed, Instant::now());
             run?
         };
-        if !matches!(purpose, Purpose::Row { .. }) {
-            let doubtful = own_findings(&run, fails_from).find(|found| run.observation.doubtful.contains(&found.kind));
-            doubtful.inspect(|finding| announce(finding));
-        }
+        let is_repeated = |found: &&Finding| match purpose {
+            Purpose::Row { .. } => false,
+            Purpose::Group(_) => true,
+            Purpose::Exploration(_) => run.observation.doubtful.contains(&found.kind),
+        };
+        own_findings(&run, fails_from)
+            .find(is_repeated)
+            .inspect(|finding| announce(finding));
         Ok(Some(match purpose {
             Purpose::Row { .. } => confirmer.confirm_row(plan, run, fresh)?,
             Purpose::Exploration(_) => confirmer.confirm(plan, run.into(), fresh)?,
-            // Its rows run again instead, each alone.
+            // The row with the finding runs again instead.
             Purpose::Group(members) => {
                 let parts = split(runs.harness, plan, &run, members);
                 let mut confirmed = Confirmed { parts, ..run.into() };

@@ -22,7 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const COVERAGE: &str = "coverage";
+/// Name of the checker that says whether a run has tested anything.
+pub const COVERAGE: &str = "coverage";
 
 /// Result of one run.
 pub struct FinishedRun {
@@ -89,14 +90,6 @@ impl FinishedRun {
         has_verdict && self.observation.failure.is_none() && !self.was_cut_short
     }
 
-    /// Returns the headlines of the causes of the findings.
-    pub fn causes(&self) -> Vec<String> {
-        let all = self.reading.causes.iter();
-        all.filter(|cause| cause.kind != CauseKind::Advice)
-            .map(|cause| cause.headline())
-            .collect()
-    }
-
     /// Returns the first fault of the script, if its kind was injected but never had an effect.
     pub fn idle_fault<'a>(&self, plan: &'a Plan) -> Option<&'a ScheduledFault> {
         plan.script
@@ -134,6 +127,20 @@ impl FinishedRun {
             has_left_setup: false,
         }
     }
+}
+
+/// Returns the headlines of the causes of the findings of a run.
+pub fn headlines(reading: &Reading) -> Vec<String> {
+    let causes = reading.causes.iter().filter(|cause| cause.kind != CauseKind::Advice);
+    causes.map(|cause| cause.headline()).collect()
+}
+
+/// Returns `true` if `verdict` says whether a fault has reached what it was to test.
+pub fn is_of_reach(verdict: &Verdict) -> bool {
+    let mut figures = verdict.measurements.iter();
+    verdict.checker.parse::<WriteFault>().is_ok()
+        || verdict.checker == STEPS
+        || figures.any(|figure| figure.name == IDLE_CLOCK_JUMPS)
 }
 
 /// Runs the checkers on a stored run. Returns an error if the run's history or schedule cannot be read.
@@ -185,14 +192,6 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         );
         is_liveness && verdict.validity == Validity::Unknown
     };
-    let is_untested = |verdict: &Verdict| {
-        verdict.checker.parse::<WriteFault>().is_ok()
-            || verdict.checker == STEPS
-            || verdict
-                .measurements
-                .iter()
-                .any(|measurement| measurement.name == IDLE_CLOCK_JUMPS)
-    };
     let has_stalled = history
         .events
         .iter()
@@ -210,7 +209,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         })
     };
     let is_lead = |verdict: &&Verdict| {
-        verdict.validity == Validity::Unknown && verdict.checker != COVERAGE && !is_untested(verdict)
+        verdict.validity == Validity::Unknown && verdict.checker != COVERAGE && !is_of_reach(verdict)
     };
     let lead = if has_begun(RunPhase::End) {
         verdicts.iter().find(is_lead)
@@ -234,7 +233,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         is_untested: unknown.is_some()
             && verdicts
                 .iter()
-                .all(|verdict| verdict.validity != Validity::Unknown || is_untested(verdict)),
+                .all(|verdict| verdict.validity != Validity::Unknown || is_of_reach(verdict)),
         why_unknown: unknown.map(|verdict| verdict.summary).unwrap_or_default(),
         has_step_down_line: history.events.iter().any(|event| {
             matches!(

@@ -24,7 +24,7 @@ mod simulation;
 mod speed;
 mod throttle;
 
-pub use finished_run::{FinishedRun, analyze_stored_run};
+pub use finished_run::{COVERAGE, FinishedRun, analyze_stored_run, headlines, is_of_reach};
 pub use preview::Viewer;
 pub use remarks::remarks;
 pub use repetition::{FreshRuns, Tally};

@@ -31,11 +31,11 @@ use crate::plan_file::shell_quote;
 use crate::series::common::repeats::{AttemptResult, RowAction, RowFact, RowState};
 use crate::series::common::scenarios::Setting;
 use crate::series::common::summary::Unconfirmed;
-use crate::series::executor::FinishedRun;
+use crate::series::executor::{FinishedRun, headlines};
 use rows::{Attempt, Attribution};
-use sharing::Family;
+use sharing::Sharing;
 use splitbrain_core::secrets::PlanSecrets;
-use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Severity, seed};
+use splitbrain_core::{Guarantee, Nanos, Plan, Severity, seed};
 use splitbrain_report::scorecard::{Change, Row, RowResult, Scorecard};
 use splitbrain_search::scenario::trials::{STEPS, Trial};
 use splitbrain_search::scenario::{Case, Scenario};
@@ -54,7 +54,7 @@ struct Entry {
     case: Option<Case>,
     attempts: Vec<Attempt>,
     state: RowState,
-    family: Family,
+    sharing: Sharing,
     trial: Option<Trial>,
 }
 
@@ -72,7 +72,7 @@ impl Entry {
             case,
             attempts: Vec::new(),
             state: RowState::default(),
-            family: Family::default(),
+            sharing: Sharing::Never,
             trial: None,
         }
     }
@@ -108,10 +108,6 @@ pub struct Card<'a> {
     pub has_deadline: bool,
     /// Whether the scorecard ends if the run without faults would hide the results of the other rows.
     pub ends_if_void: bool,
-    /// Number of rows that share a cluster.
-    group_size: usize,
-    /// Shortest real time that a cluster in `local` has needed before its faults.
-    local_start: Option<Nanos>,
     /// Why the scorecard has ended before its last row, unless its time was over.
     ended_early: Option<&'static str>,
     began: Instant,
@@ -167,7 +163,7 @@ impl<'a> Card<'a> {
                 match plan.script.iter().find_map(|fault| permission.objection(fault)) {
                     Some(why) => entry(&case.name, None, why),
                     None => Entry {
-                        family: Family::of(&plan, &setting.stage),
+                        sharing: Sharing::of(Some(&case), &plan),
                         ..entry(&case.name.clone(), Some(case), "the search has ended before it".into())
                     },
                 }
@@ -228,8 +224,6 @@ impl<'a> Card<'a> {
             busy: None,
             has_deadline: false,
             ends_if_void: false,
-            group_size: 1,
-            local_start: None,
             ended_early: None,
             began: Instant::now(),
             seconds: 0.0,
@@ -265,7 +259,7 @@ impl<'a> Card<'a> {
         let (number, after_prologue, position) = match self.entries[index].state.next(fact) {
             Some(RowAction::Run(number)) => (number, false, self.waiting.len()),
             Some(RowAction::Repeat { number, after_prologue }) => (number, after_prologue, 0),
-            Some(RowAction::PutBack | RowAction::GiveUp) | None => return,
+            Some(RowAction::GiveUp) | None => return,
         };
         if let Some(plan) = self.plan_of_run(index, number, after_prologue, setting) {
             self.waiting.insert(position, (index, plan));
@@ -409,9 +403,6 @@ impl<'a> Card<'a> {
                 return false;
             }
         };
-        if plan.environment == Environment::Local && run.has_left_setup {
-            self.local_start = Some(run.speed.real_setup.min(self.local_start.unwrap_or(Nanos::MAX)));
-        }
         if self.entries[index].row.is_fault_free {
             self.drop_unused_protocols(&run.steps);
         }
@@ -521,6 +512,19 @@ impl<'a> Card<'a> {
     fn row(&self, index: usize) -> Row {
         let Entry { row, attempts, .. } = &self.entries[index];
         rows::with_result(row, attempts, self.attribution(index))
+    }
+
+    /// Returns the headlines of the causes of the finding of a row.
+    pub fn causes_of(&self, row: &Row) -> Vec<String> {
+        let index = self.entries.iter().position(|entry| entry.row.scenario == row.scenario);
+        let decisive = index.and_then(|index| {
+            let attempts = &self.entries[index].attempts;
+            Some(&attempts[rows::decisive(attempts, self.attribution(index))?.0])
+        });
+        match (row.result, decisive) {
+            (RowResult::Hazard | RowResult::Violation, Some(attempt)) => headlines(&attempt.reading),
+            _ => Vec::new(),
+        }
     }
 
     /// Returns the rows that have got a result since the last call. A finding waits for the run without faults.

@@ -9,7 +9,6 @@ use crate::series::common::groups::Member;
 use crate::series::common::pool::{Hosts, Job, LOAD_INTERVAL, Output, Pool, Purpose, Supplier, is_basic};
 use crate::series::common::preparation::Series;
 use crate::series::executor::RunExecutor;
-use splitbrain_core::plan::Placement;
 use splitbrain_core::speed::Speed;
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::time::{Duration, Instant};
@@ -43,12 +42,6 @@ impl<'a> Scoring<'a> {
             runs.speed.of(&series.plan) != Speed::REAL,
         )?;
         card.has_deadline = hosts.timetable.deadline.is_some() || options.runs.is_some();
-        if matches!(
-            series.plan.placement(),
-            Placement::Containers | Placement::ComposeProject
-        ) {
-            card.share_clusters(runs.jobs);
-        }
         Ok(Scoring {
             first_rows: card.first_rows(),
             card,
@@ -73,7 +66,8 @@ impl<'a> Scoring<'a> {
 
     fn report_results(&mut self, runs: &RunExecutor) {
         for row in self.card.take_unreported() {
-            runs.harness.report(Progress::ScenarioEnded { row: &row });
+            let causes = &self.card.causes_of(&row);
+            runs.harness.report(Progress::ScenarioEnded { row: &row, causes });
         }
     }
 
@@ -115,6 +109,10 @@ impl<'a> Scoring<'a> {
         if needs_folder {
             self.card.set_folder(index, folder);
         }
+        if !self.card.awaits_fresh_runs() {
+            // The rows have repeated what their groups have left in doubt.
+            pool.hosts.unconfirmed.retain(|doubt| !doubt.is_of_group);
+        }
         self.report_results(pool.runs);
         Ok(self.card.end_if_void() || must_end || repeats_goal)
     }
@@ -147,9 +145,9 @@ impl Supplier for Scoring<'_> {
     fn take(&mut self, pool: &mut Pool) -> Result<Job, Error> {
         let Hosts { timetable, setting, .. } = &*pool.hosts;
         let mut members = vec![self.next.take().expect("peek has announced a run")];
-        self.card.share_slow_starts(pool.forecast().width().max(pool.runs.jobs));
+        let width = pool.forecast().width().max(pool.runs.jobs);
         let fits = |plan: &Plan| timetable.has_time_for(timetable.faults_phase(plan));
-        let plan = self.card.fill_group(&mut members, setting, fits);
+        let plan = self.card.fill_group(&mut members, width, setting, fits);
         self.active_rows += members.len();
         pool.forecast().start(plan.seed, timetable.work(&plan), Instant::now());
         let purpose = match members[..] {

@@ -1,160 +1,159 @@
-//! Lets one cluster serve several rows, because a slow start, as that of containers, costs more than a scenario.
+//! Lets one cluster serve row after row, because a start costs about as much as a scenario.
 //!
-//! The scenarios of a *group* are the episodes of one run. Each begins when the hosts have agreed on a leader, and a
-//! failure timeout has passed. If the whole run is valid, each row whose faults had an effect has survived, and gets
-//! the figures of its episodes. All other rows run again, each on a fresh cluster.
+//! The scenarios of a *group* are the episodes of one run, which ends at its first finding. The rows that it has
+//! survived keep this result ([`crate::series::common::groups`]). The row with the finding runs again on a fresh
+//! cluster, and those that have not begun wait for another group.
 //!
-//! A group with a finding is therefore wasted, so a row runs alone if another one of its [`Family`] has a finding. In
-//! `local`, where a start costs less, one of its family must have survived.
+//! A finding therefore costs two runs. A group has as many rows as have so far survived for each setback, so the first
+//! rows run alone, and so do those of a program with many findings.
 use super::Card;
 use crate::series::common::groups::{Member, episodes};
-use crate::series::common::repeats::{AttemptResult, RowAction, RowFact};
+use crate::series::common::repeats::{AttemptResult, RowFact};
 use crate::series::common::scenarios::Setting;
 use crate::series::executor::FinishedRun;
 use splitbrain_core::fault::Target;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::writes::WriteFault;
-use splitbrain_core::{FaultKind, HostRole, Nanos, Plan, seed};
-use splitbrain_search::scenario::Stage;
+use splitbrain_core::{FaultKind, Plan, seed};
+use splitbrain_search::scenario::Case;
 
-const MAX_ROWS: usize = 6;
-const MAX_LOCAL_ROWS: usize = 4;
-/// Real time before the first fault from which rows share a cluster in `local`.
-const SLOW_START: Nanos = Nanos::secs(5);
-/// A scorecard with fewer rows would gain little in `local`.
-const MIN_LOCAL_ROWS: usize = 10;
-/// Rows that tend to have the same result.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Family {
-    side: Side,
-    restarts: bool,
+/// The places that a row can have in a group.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Sharing {
+    Never,
+    /// Its faults would repair a replica that an earlier row has left stuck, before the final checks see this.
+    First,
+    Any,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Side {
-    #[default]
-    Nobody,
-    Standbys,
-    Servers,
-    Leader,
+/// Returns `true` if `fault` can give a new process or a new connection to a replica that does not lead.
+fn can_repair(fault: &ScheduledFault) -> bool {
+    let renews = match fault.step_fault() {
+        Some(step) => !step.disturbance.is_hold() || step.then.is_some(),
+        None => matches!(
+            fault.fault.family(),
+            FaultKind::Kill | FaultKind::Terminate | FaultKind::Connection
+        ),
+    };
+    renews && fault.target != Some(Target::Leader)
 }
 
-impl Family {
-    pub fn of(plan: &Plan, stage: &Stage) -> Family {
-        let side = plan.script.last().map(|fault| match fault.target {
-            Some(Target::RaftLeader | Target::Follower | Target::Role(HostRole::Server)) => Side::Servers,
-            Some(Target::Standby | Target::Standbys) => Side::Standbys,
-            Some(Target::Host(host)) if !stage.candidates.contains(&host) => Side::Servers,
-            _ if fault.named_hosts().iter().any(|host| !stage.candidates.contains(host)) => Side::Servers,
-            _ => Side::Leader,
+impl Sharing {
+    /// An excuse changes the promises of the whole run, and the retry of a write can come long after its episode. An
+    /// attached cluster has no start, and each tick of a schedule needs a long jump anyway.
+    pub fn of(case: Option<&Case>, plan: &Plan) -> Sharing {
+        let is_plain = case.is_some_and(|case| {
+            !case.needs_own_run
+                && !case.scenario.is_fault_free()
+                && case.scenario.excuse.is_none()
+                && !WriteFault::ALL.iter().any(|fault| case.scenario.injects(*fault))
         });
-        Family {
-            side: side.unwrap_or_default(),
-            restarts: plan
-                .script
-                .iter()
-                .any(|fault| matches!(fault.fault, FaultKind::Kill | FaultKind::Terminate)),
+        if !is_plain || plan.placement().is_attached() || plan.deploy.schedule.is_some() {
+            Sharing::Never
+        } else if plan.script.iter().any(can_repair) {
+            Sharing::First
+        } else {
+            Sharing::Any
         }
-    }
-
-    fn restarts_candidates(self) -> bool {
-        self.restarts && self.side != Side::Servers
     }
 }
 
 impl Card<'_> {
-    /// An excuse changes the promises of the whole run, and a retry can come long after its episode.
-    fn can_share(&self, index: usize) -> bool {
+    fn sharing(&self, index: usize) -> Sharing {
         let entry = &self.entries[index];
-        let is_plain = entry.case.as_ref().is_some_and(|case| {
-            !case.needs_own_run
-                && case.scenario.excuse.is_none()
-                && !WriteFault::ALL.iter().any(|fault| case.scenario.injects(*fault))
-        });
-        let relatives = self
-            .entries
-            .iter()
-            .filter(|other| other.family == entry.family)
-            .flat_map(|entry| &entry.attempts);
-        let is_promising = match relatives.map(|attempt| attempt.judge(self.attribution(index)).0).max() {
-            Some(worst) => worst <= AttemptResult::Survived,
-            None => self.local_start.is_none(),
-        };
-        is_plain && is_promising && !entry.row.is_fault_free && !self.teaches(index) && !entry.state.needs_own_cluster()
-    }
-
-    /// Lets rows share a cluster in `local` if its start has turned out to be slow. `width` clusters stay busy.
-    pub fn share_slow_starts(&mut self, width: usize) {
-        if self.local_start >= Some(SLOW_START) && self.cases().count() >= MIN_LOCAL_ROWS {
-            self.group_size = (self.waiting.len() + 1).div_ceil(width).min(MAX_LOCAL_ROWS);
+        match self.teaches(index) || entry.state.needs_own_cluster() {
+            true => Sharing::Never,
+            false => entry.sharing,
         }
     }
 
-    /// Divides the waiting rows among about this number of clusters.
-    pub fn share_clusters(&mut self, clusters: usize) {
-        let rows = self.waiting.iter().filter(|(index, _)| self.can_share(*index)).count();
-        self.group_size = rows.div_ceil(clusters.max(1)).min(MAX_ROWS);
+    /// Returns the number of waiting rows that can follow another one.
+    fn count_followers(&self) -> usize {
+        let places = self.waiting.iter().map(|(index, _)| self.sharing(*index));
+        places.filter(|sharing| *sharing == Sharing::Any).count()
     }
 
-    /// Returns the number of clusters that the waiting rows need.
+    /// Returns the number of clusters that the waiting rows need at least.
     pub fn cluster_count(&self) -> usize {
-        let sharing = self.waiting.iter().filter(|(index, _)| self.can_share(*index)).count();
-        self.waiting.len() - sharing + sharing.div_ceil(self.group_size.max(1))
+        self.waiting.len() - self.count_followers()
+    }
+
+    /// Returns the most rows of the next group. `width` clusters must stay busy until the end.
+    fn group_size(&self, width: usize) -> usize {
+        let mut survived = 0;
+        let mut setbacks = 0;
+        for (index, entry) in self.entries.iter().enumerate() {
+            let results = entry.attempts.iter().map(|run| run.judge(self.attribution(index)).0);
+            match results.max() {
+                _ if entry.state.needs_own_cluster() => setbacks += 1,
+                Some(AttemptResult::Survived) => survived += 1,
+                Some(_) => setbacks += 1,
+                None => {}
+            }
+        }
+        ((survived + 1) / (setbacks + 1)).min((self.waiting.len() + 1).div_ceil(width.max(1)))
     }
 
     /// Adds waiting rows to `members`, which has one row, while their plan `fits`. Returns this plan.
-    pub fn fill_group(&mut self, members: &mut Vec<Member>, setting: &Setting, fits: impl Fn(&Plan) -> bool) -> Plan {
+    pub fn fill_group(
+        &mut self,
+        members: &mut Vec<Member>,
+        width: usize,
+        setting: &Setting,
+        fits: impl Fn(&Plan) -> bool,
+    ) -> Plan {
         let mut plan = members[0].1.clone();
-        while members.len() < self.group_size && self.can_share(members[0].0) {
-            let is_new = |index: &usize| self.can_share(*index) && members.iter().all(|member| member.0 != *index);
-            // A restart would repair a candidate that an earlier scenario has left stuck, before the final checks.
-            let restarts = |index: usize| self.entries[index].family.restarts_candidates();
-            let keeps_damage = |index| !restarts(index) || members.iter().all(|member| restarts(member.0));
-            let is_next = |(index, _): &Member| is_new(index) && (self.local_start.is_none() || keeps_damage(*index));
-            let Some(next) = self.waiting.iter().position(is_next) else {
+        let size = self.group_size(width);
+        while members.len() < size && self.sharing(members[0].0) > Sharing::Never {
+            let can_follow = |(index, _): &Member| {
+                self.sharing(*index) == Sharing::Any && members.iter().all(|member| member.0 != *index)
+            };
+            let Some(next) = self.waiting.iter().position(can_follow) else {
                 break;
             };
             members.push(self.waiting[next].clone());
-            match self.plan_of_group(members, setting).filter(&fits) {
-                Some(larger) => (plan, _) = (larger, self.waiting.remove(next)),
-                None => {
-                    members.pop();
-                    break;
-                }
-            }
+            let Some(larger) = self.plan_of_group(members, setting).filter(&fits) else {
+                members.pop();
+                break;
+            };
+            self.waiting.remove(next);
+            plan = larger;
         }
         plan
     }
 
     fn plan_of_group(&self, members: &[Member], setting: &Setting) -> Option<Plan> {
-        let cases: Vec<_> = members
+        let cases = members
             .iter()
-            .filter_map(|(index, _)| self.entries[*index].case.as_ref())
-            .collect();
-        let mut plan = setting
-            .plan_of(&cases, seed::derive_seed(members[0].1.seed?, "group"))
-            .ok()?;
-        // Some effects of the previous scenario show only when a timer expires.
-        let gap = setting.stage.timeout + Nanos::secs(1);
-        for first in episodes(members).skip(1).map(|numbers| numbers.start) {
-            let own = plan
-                .script
-                .iter_mut()
-                .filter(|fault| fault.episode.map(u32::from) == Some(first));
-            own.for_each(|fault| fault.at += gap);
-            plan.time_limit += gap;
-        }
+            .filter_map(|(index, _)| self.entries[*index].case.as_ref());
+        let seed = seed::derive_seed(members[0].1.seed?, "group");
+        let mut plan = setting.plan_of(&cases.collect::<Vec<_>>(), seed).ok()?;
+        plan.await_verdict = episodes(members).skip(1).map(|numbers| numbers.start).collect();
         Some(plan)
     }
 
-    /// Records the rows of a group that have survived. The others wait again. `parts` has one element for each.
-    pub fn record_group(&mut self, members: Vec<Member>, parts: Vec<Option<FinishedRun>>, setting: &Setting) {
+    /// Records the rows of a group that have survived. `parts` has one element for each row that has begun.
+    pub fn record_group(&mut self, members: Vec<Member>, mut parts: Vec<Option<FinishedRun>>, setting: &Setting) {
+        // If no row has begun, the first one finds out why.
+        parts.resize_with(parts.len().max(1), || None);
         let mut parts = parts.into_iter();
+        let mut again = Vec::new();
         for (index, plan) in members {
-            if let Some(part) = parts.next().flatten() {
-                self.record(index, &plan, &part, setting);
-            } else if self.entries[index].state.next(RowFact::NoResultInGroup) == Some(RowAction::PutBack) {
-                self.waiting.push_front((index, plan));
+            match parts.next() {
+                Some(Some(part)) => _ = self.record(index, &plan, &part, setting),
+                Some(None) => {
+                    self.entries[index].state.next(RowFact::NoResultInGroup);
+                    again.push((index, plan));
+                }
+                None => again.push((index, plan)),
             }
         }
+        again.into_iter().rev().for_each(|row| self.waiting.push_front(row));
+    }
+
+    /// Returns `true` while a row that had no result in a group has none of its own.
+    pub fn awaits_fresh_runs(&self) -> bool {
+        let mut entries = self.entries.iter();
+        entries.any(|entry| entry.state.needs_own_cluster() && entry.row.is_pending && entry.row.runs == 0)
     }
 }

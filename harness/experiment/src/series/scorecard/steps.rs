@@ -5,8 +5,8 @@
 //!
 //! The row `steps` is unknown if the tap cannot read the connection of the lock, or if the user has asked for trials
 //! and none has run.
-use super::sharing::Family;
-use super::{Card, Entry, FIRST_ROWS, Permission};
+use super::sharing::Sharing;
+use super::{Card, Entry, Permission};
 use crate::series::common::repeats::RowFact;
 use crate::series::common::scenarios::Setting;
 use splitbrain_analysis::steps::Learned;
@@ -14,9 +14,12 @@ use splitbrain_core::FaultKind;
 use splitbrain_core::sources::Sources;
 use splitbrain_report::scorecard::{Row, RowResult, Scorecard, StepGrid, StepTrial};
 use splitbrain_search::scenario::trials::{STEPS, Trial, trials, trials_of_members};
+use std::collections::BTreeSet;
 
 /// The rows whose runs show the start, a fault-free time, a crash and a deployment.
 pub(super) const LEARNING_SCENARIOS: [&str; 3] = ["no-fault", "leader-crashes", "leader-is-redeployed"];
+/// The scenarios of this rank are one of each kind of incident.
+const FIRST_RANK: u32 = 1;
 const OVER_BUDGET: &str = "beyond the key trials of steps.toml";
 const NO_TIME: &str = "left for lack of time";
 
@@ -52,7 +55,7 @@ impl Entry {
             return Err(why);
         }
         let mut entry = Entry::new(&case.name.clone(), &case.scenario.clone(), Some(case), NO_TIME.into());
-        entry.family = Family::of(&plan, &setting.stage);
+        entry.sharing = Sharing::of(entry.case.as_ref(), &plan);
         entry.trial = Some(trial);
         Ok(entry)
     }
@@ -76,8 +79,8 @@ impl Card<'_> {
     /// Queues the trials that the learning scenarios have shown so far.
     ///
     /// A leader shows its routine in each run, so its trials do not wait for the run without faults, which is the
-    /// longest learning scenario. The trials come before the other rows, unless a time limit could then cost one of
-    /// these.
+    /// longest learning scenario. The trials follow the rows of the first rank, unless a time limit could then cost
+    /// another row.
     pub(super) fn queue_trials(&mut self, setting: &Setting) {
         let has_leaders = Sources::of(&setting.header.plan).leader.is_some();
         let is_awaited =
@@ -120,19 +123,26 @@ impl Card<'_> {
         self.steps
             .iter_mut()
             .for_each(|steps| steps.skipped.clone_from(&skipped));
-        if entries.len() > FIRST_ROWS {
-            // A long hold that starts last would end long after all others.
-            entries[FIRST_ROWS..].sort_by_key(|entry| entry.trial.as_ref().is_some_and(|trial| !trial.fault.long));
-        }
+        // One trial of each kind is first. Then come the long holds, which would otherwise end long after all others.
+        let mut kinds: BTreeSet<_> = queued.iter().map(|trial| trial.action()).collect();
+        entries.sort_by_cached_key(|entry| {
+            let trial = entry.trial.as_ref();
+            trial.map(|trial| match kinds.insert(trial.action()) {
+                true => 0,
+                false => 2 - u8::from(trial.fault.long),
+            })
+        });
         for entry in entries {
             self.entries.push(entry);
             self.queue_after(self.entries.len() - 1, RowFact::Round, setting);
         }
         if !self.has_deadline {
-            let entries = &self.entries;
-            self.waiting
-                .make_contiguous()
-                .sort_by_key(|(index, _)| entries[*index].trial.is_none());
+            let is_later = |entry: &Entry| {
+                let rank = entry.case.as_ref().and_then(|case| case.scenario.rank);
+                entry.trial.is_none() && rank.is_none_or(|rank| rank > FIRST_RANK)
+            };
+            let waiting = self.waiting.make_contiguous();
+            waiting.sort_by_key(|(index, _)| is_later(&self.entries[*index]));
         }
     }
 

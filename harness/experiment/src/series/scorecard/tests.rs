@@ -1,6 +1,7 @@
 use super::*;
 use crate::harness::shard::Shard;
 use crate::series::baseline::Baseline;
+use crate::series::common::groups::Member;
 use crate::series::executor::consequences::Consequences;
 use crate::{Harness, Scenarios, plan_file};
 use splitbrain_core::script::ScheduledFault;
@@ -363,55 +364,6 @@ fn a_run_that_doubts_the_step_down_line_is_repeated_after_a_scenario_that_shows_
 }
 
 #[test]
-fn rows_share_a_cluster_until_it_leaves_one_without_a_result() {
-    let (harness, setting, _, permission) = setting(PLAN);
-    let names = [
-        "leader-crashes",
-        "leaders-fail-in-turn",
-        "lock-server-forgets",
-        "standby-crashes",
-    ];
-    let options = ScorecardOptions {
-        selected: Some(names.map(String::from).into()),
-        ..ScorecardOptions::default()
-    };
-    let fails_from = Severity::Violation;
-    let mut card = Card::new(
-        &harness.registry,
-        &setting,
-        &permission,
-        &options,
-        Shard::WHOLE,
-        fails_from,
-        false,
-    )
-    .unwrap();
-    card.share_clusters(1);
-    let next = |card: &mut Card| {
-        let mut members = vec![card.take(|_| true)?];
-        let plan = card.fill_group(&mut members, &setting, |_| true);
-        Some((members, plan))
-    };
-    let mut groups: Vec<_> = std::iter::from_fn(|| next(&mut card)).collect();
-    assert_eq!(
-        groups.iter().map(|(members, _)| members.len()).collect::<Vec<_>>(),
-        [1, 3, 1]
-    );
-    let (members, plan) = groups.swap_remove(1);
-    let waits: Vec<_> = plan
-        .script
-        .iter()
-        .map(|fault| fault.at > setting.stage.timeout)
-        .collect();
-    assert_eq!(waits, [false, true, false, false, true]);
-    let parts = vec![Some(run(&members[0].1, Shows::Failover(2.0))), None, None];
-    card.record_group(members, parts, &setting);
-    assert_eq!(card.take_unreported()[0].failovers, [2.0]);
-    let again = std::iter::from_fn(|| next(&mut card)).map(|(members, _)| members.len());
-    assert_eq!(again.collect::<Vec<_>>(), [1, 1]);
-}
-
-#[test]
 fn each_format_shows_an_unconfirmed_finding() {
     let card = scorecard("", &[Shows::Unconfirmed], FAULT_FREE);
     assert!(!card.rows[1].fails && card.gaps().is_some() && card.unexplained().len() == 1);
@@ -505,12 +457,14 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last() {
             }
         }
         assert_eq!(
-            order[..4],
+            order[..6],
             [
                 "no-fault",
                 "leader-is-isolated",
                 "leader-freezes",
-                "leader-is-redeployed"
+                "leader-is-redeployed",
+                "lock-server-restarts",
+                "leader-crashes"
             ]
         );
         assert_eq!(order.last().unwrap(), "main-server-fails-after-very-long-reign");
@@ -558,26 +512,71 @@ fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
     }
 }
 
+/// Takes the next run for a machine that carries one.
+fn next_group(card: &mut Card, setting: &Setting) -> (Vec<Member>, Plan) {
+    let mut members = vec![card.take(|_| true).unwrap()];
+    let plan = card.fill_group(&mut members, 1, setting, |_| true);
+    (members, plan)
+}
+
+/// Executes the first five rows, each alone. All but the first one show `shows`.
+fn run_first_rows(card: &mut Card, setting: &Setting, shows: Shows) {
+    for shows in [FAULT_FREE, shows, shows, shows, shows] {
+        let (index, plan) = card.take(|_| true).unwrap();
+        card.record(index, &plan, &run(&plan, shows), setting);
+    }
+    let (teacher, _) = next_group(card, setting);
+    assert_eq!(teacher.len(), 1);
+}
+
 #[test]
-fn after_a_slow_start_rows_share_a_local_cluster_if_similar_ones_have_survived() {
-    for (start, shows, is_shared) in [
-        (9, FAULT_FREE, true),
-        (1, FAULT_FREE, false),
-        (9, Shows::Violation("exclusion"), false),
-    ] {
+fn a_group_grows_with_the_rows_that_have_survived() {
+    for (shows, size) in [(FAULT_FREE, 6), (Shows::Violation("exclusion"), 1)] {
         with_whole_card(|mut card, setting, _| {
-            let (index, plan) = card.take(Plan::has_episodes).unwrap();
-            let mut first = run(&plan, shows);
-            first.has_left_setup = true;
-            first.speed.real_setup = Nanos::secs(start);
-            card.record(index, &plan, &first, setting);
-            let mut members = vec![card.take(Plan::has_episodes).unwrap()];
-            card.share_slow_starts(4);
-            let group = card.fill_group(&mut members, setting, |_| true);
-            assert_eq!(members.len() > 1, is_shared);
-            assert!(!group.fault_kinds().contains(&FaultKind::Kill));
+            run_first_rows(&mut card, setting, shows);
+            assert_eq!(next_group(&mut card, setting).0.len(), size);
         });
     }
+}
+
+#[test]
+fn no_row_of_a_group_repairs_what_an_earlier_one_has_left() {
+    with_whole_card(|mut card, setting, _| {
+        run_first_rows(&mut card, setting, FAULT_FREE);
+        let mut followers = Vec::new();
+        while !card.waiting_plans().is_empty() {
+            let (members, plan) = next_group(&mut card, setting);
+            assert_eq!(plan.await_verdict.len(), members.len() - 1);
+            followers.extend(members[1..].iter().map(|(index, _)| card.scenario(*index).to_string()));
+        }
+        let follows = |name: &str| followers.iter().any(|follower| follower == name);
+        assert!(follows("leader-flaps") && follows("leader-restarts-quickly"));
+        for name in [
+            "rolling-deployment",
+            "lock-server-is-down",
+            "connection-resets",
+            "lock-server-forgets",
+        ] {
+            assert!(!follows(name), "{name}");
+        }
+    });
+}
+
+#[test]
+fn only_the_row_with_the_finding_of_a_group_gets_a_fresh_cluster() {
+    with_whole_card(|mut card, setting, _| {
+        run_first_rows(&mut card, setting, FAULT_FREE);
+        card.take_unreported();
+        let (members, _) = next_group(&mut card, setting);
+        let rows: Vec<_> = members.iter().map(|(index, _)| *index).collect();
+        let parts = vec![Some(run(&members[0].1, Shows::Failover(2.0))), None];
+        card.record_group(members, parts, setting);
+        assert_eq!(card.take_unreported()[0].failovers, [2.0]);
+        assert!(card.awaits_fresh_runs());
+        let mut next = || -> Vec<_> { next_group(&mut card, setting).0.iter().map(|row| row.0).collect() };
+        assert_eq!(next(), rows[1..2]);
+        assert_eq!(next(), rows[2..5]);
+    });
 }
 
 #[test]

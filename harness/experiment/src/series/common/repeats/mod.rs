@@ -54,8 +54,6 @@ pub enum RowAction {
     Run(u32),
     /// Queue the run with this number, before all waiting runs.
     Repeat { number: u32, after_prologue: bool },
-    /// Put the run that has shared a cluster back, before all waiting runs.
-    PutBack,
     /// Drop the waiting runs. The row is not run.
     GiveUp,
 }
@@ -103,7 +101,7 @@ impl RowState {
             }
             RowFact::NoResultInGroup => {
                 self.needs_own_cluster = true;
-                Some(RowAction::PutBack)
+                None
             }
             RowFact::Futile => (self.recorded == 0).then_some(RowAction::GiveUp),
         }

@@ -31,8 +31,8 @@ fn the_runs_of_a_row() {
         ("late prologue", vec![(doubts, None), (PrologueFound, with_prologue(2)), (doubts, None)], true),
         ("early prologue", vec![(PrologueFound, None), (doubts, with_prologue(2)), (slow(1), None)], true),
         ("needless prologue", vec![(PrologueFound, None), (spoiled, again(2))], true),
-        ("group", vec![(NoResultInGroup, Some(PutBack)), (survived, None)], true),
-        ("a group uses no repetition", vec![(NoResultInGroup, Some(PutBack)), (spoiled, again(2))], true),
+        ("group", vec![(NoResultInGroup, None), (survived, None)], true),
+        ("a group uses no repetition", vec![(NoResultInGroup, None), (spoiled, again(2))], true),
         ("futile", vec![(Futile, Some(GiveUp))], false),
         ("futile repetition", vec![(spoiled, again(2)), (Futile, None)], true),
     ];
