@@ -112,7 +112,7 @@ fn a_step_of_the_clock_moves_a_wait_for_a_time() {
 fn what_cannot_follow_a_jump_keeps_the_real_time() {
     for (work, reason) in [
         ("os.read(os.open('/proc/uptime', os.O_RDONLY), 1)", "reads /proc/uptime"),
-        ("for _ in range(20_000): os.stat('/usr')", "looks at so many files"),
+        ("for _ in range(30_000): os.stat('/usr')", "looks at so many files"),
     ] {
         // The setup waits for the line, so the work is done however slow the machine is.
         let program = format!("import os, time\ntime.sleep(0.1)\n{work}\nprint('won', flush=True)\ntime.sleep(3600)");
