@@ -21,8 +21,8 @@
 //! The limit is the recovery bound, and at least three notice times. Open double work also gets the time of a proof,
 //! and a gap gets the recovery bound from its start.
 //!
-//! **Episodes.** An episode in `await-verdict` waits as the end of a run would. It never begins if the run has a finding,
-//! or if harm may be under way after half of the recovery bound. The recovery phase then looks for the proof.
+//! **Episodes.** An episode in `await-verdict` waits as the end of a run would. It never begins if the run has a
+//! finding, or if harm may be under way after half of the recovery bound. The recovery phase then looks for the proof.
 use crate::checker::Checker;
 use crate::clean_takeover::CleanTakeover;
 use crate::convergence;

@@ -554,7 +554,7 @@ fn no_row_of_a_group_repairs_what_an_earlier_one_has_left() {
         for name in [
             "rolling-deployment",
             "lock-server-is-down",
-            "connection-resets",
+            "standby-crashes",
             "lock-server-forgets",
         ] {
             assert!(!follows(name), "{name}");
