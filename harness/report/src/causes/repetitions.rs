@@ -10,7 +10,7 @@ use splitbrain_analysis::grants::Grant;
 use splitbrain_analysis::timeline::Effect;
 use splitbrain_core::steps::StepEvent;
 use splitbrain_core::witness::LockChange;
-use splitbrain_core::{Anomaly, Body, Event, FaultKind, Nanos};
+use splitbrain_core::{Anomaly, Body, Event, FaultKind, Name, Nanos};
 
 /// Number of repetitions of one job that are read.
 const MAX_REPETITIONS: usize = 7;
@@ -64,7 +64,14 @@ fn repetition<'a>(course: &Course<'a>, key: &str, runs: &[JobRun]) -> Incident<'
     let was_complete = finished
         .zip(first_fault)
         .is_some_and(|(end, fault)| end + SLACK < fault);
-    let is_calm = stalled_since(first.host).or(stalled_since(second.host)).is_none();
+    // A server that has just been started again does not serve at once.
+    let lacks_server = |host: Name| {
+        let mut hits = course.hits(host, from - course.lease, to).into_iter();
+        hits.any(|hit| hit.fault.kills() && !hit.fault.action.hosts().contains(&host))
+    };
+    let is_calm = [first.host, second.host]
+        .into_iter()
+        .all(|host| stalled_since(host).is_none() && !lacks_server(host));
     let has_raced_for_work = !requests::race_before(course, to + SLACK, true).is_empty();
     let has_former_worker_written = earlier.iter().any(|run| has_changed_claim(course, run, first, to));
     let clue = Clue::new(Harm::FirstRun, first.host, from, to)
@@ -95,7 +102,10 @@ fn repetition<'a>(course: &Course<'a>, key: &str, runs: &[JobRun]) -> Incident<'
     of_second.harm = Harm::SecondRun;
     of_second.host = second.host;
     let mut clues = course.with_faults(clue, (from, to), to);
-    clues.extend(course.with_faults(of_second, (stalled_since(second.host).unwrap_or(from), to), to));
+    // A worker that repeats its own job was not overtaken by a rival.
+    if first.host != second.host {
+        clues.extend(course.with_faults(of_second, (stalled_since(second.host).unwrap_or(from), to), to));
+    }
     requests::observe(course, clues, to)
 }
 

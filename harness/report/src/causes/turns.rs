@@ -5,15 +5,32 @@ use super::overlaps::both_orders;
 use super::requests;
 use splitbrain_core::calendar::{TickEvent, TickStep, TimeChange};
 use splitbrain_core::sources::Cadence;
+use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Name, Nanos};
 
+/// Returns `true` if the last lock of `host` expired before it had written under this lock.
+fn has_lost_unused_lock(course: &Course, host: Name, anomaly: &Anomaly) -> bool {
+    let mut grants = course.grants.grants().iter();
+    let Some(last) = grants.rfind(|grant| grant.holder == Some(host) && grant.from().time <= anomaly.to) else {
+        return false;
+    };
+    let has_expired = last
+        .end()
+        .is_some_and(|(at, end)| end.change == LockChange::Expired && at.time - end.age <= anomaly.to);
+    let mut writes = course.work_of(host).iter();
+    has_expired && !writes.any(|at| (last.from().time..anomaly.from).contains(at))
+}
+
 pub(super) fn broken<'a>(course: &Course<'a>, anomaly: &Anomaly) -> Incident<'a> {
+    let mut hosts = anomaly.hosts.iter();
+    let has_lost_lock = hosts.any(|host| has_lost_unused_lock(course, *host, anomaly));
     let of_pair = |(host, rival)| {
         let mut catches = course.caught_steps.0.values();
         let held = catches.find(|catch| catch.host() == Some(host) && catch.is_held_work(course.lease));
         let clue = Clue::new(Harm::BrokenTurn, host, anomaly.from, anomaly.to)
             .beside(rival)
             .note(Sign::HeldWork, held.is_some())
+            .note(Sign::Expired, has_lost_lock)
             .measure(Figure::Since, held.and_then(|catch| catch.hold()));
         course.with_faults(clue, (anomaly.from - course.notice, anomaly.to), anomaly.to)
     };
