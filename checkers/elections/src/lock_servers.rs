@@ -86,6 +86,7 @@ pub(crate) fn misled_until(
         };
         if (!may_need_each_server && keep_locks(state, fault, &rivals.stale, now))
             || (!has_replicas && were_elected_after_pause(state, rivals, fault))
+            || (!has_replicas && began_without_grant(state, rivals, fault))
             || has_ended(&was_released)
         {
             return None;
@@ -136,6 +137,23 @@ fn were_elected_after_pause(state: &State, rivals: &Rivals, fault: &LoggedFault)
         !state.impacts().is_server(*host) && elected > Some(fault.from + ELECTION_LAG + state.scheduling_delay)
     };
     fault.kind == FaultKind::Pause && rivals.hosts.iter().all(is_later)
+}
+
+/// Returns `true` if the overlap began in a pause of the server that had the lock of an old leader. No server granted a
+/// lock meanwhile, so the successor has led without one.
+fn began_without_grant(state: &State, rivals: &Rivals, fault: &LoggedFault) -> bool {
+    let (FaultKind::Pause, Some((from, to))) = (fault.kind, fault.certain) else {
+        return false;
+    };
+    let lag = ELECTION_LAG + state.scheduling_delay;
+    let is_frozen = |grant: &Grant| {
+        fault.action.hosts().contains(&grant.server)
+            && grant.holder.is_some_and(|holder| rivals.stale.contains(&holder))
+            && (grant.from().time..grant.until()).contains(&rivals.began)
+    };
+    let is_new = |grant: &Grant| (fault.from..=rivals.began + lag).contains(&grant.from().time);
+    let grants = state.grants.grants();
+    (from + lag..to).contains(&rivals.began) && grants.iter().any(is_frozen) && !grants.iter().any(is_new)
 }
 
 fn last_grant(state: &State, host: Name, time: Nanos) -> Option<&Grant> {

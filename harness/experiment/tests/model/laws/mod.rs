@@ -125,7 +125,9 @@ fn hold_for_the_model() {
 fn hold_for_the_rare_cases() {
     let mut laboratory = Laboratory::new();
     let mut tally = Tally::default();
-    for seed in [2654, 6083, 7144, 10_123, 13_041, 14_601, 15_219, 25_137, 26_841] {
+    for seed in [
+        2654, 6083, 7144, 10_123, 13_041, 14_601, 15_219, 25_137, 26_841, 32_278, 96_832,
+    ] {
         check_seed(seed, &mut laboratory, &mut tally);
     }
     tally.conclude(false);
