@@ -33,7 +33,7 @@ use crate::series::common::scenarios::Setting;
 use crate::series::common::summary::Unconfirmed;
 use crate::series::executor::{FinishedRun, headlines};
 use rows::{Attempt, Attribution};
-use sharing::Sharing;
+use sharing::{Costs, Sharing};
 use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Guarantee, Nanos, Plan, Severity, seed};
 use splitbrain_report::scorecard::{Change, Row, RowResult, Scorecard};
@@ -108,6 +108,7 @@ pub struct Card<'a> {
     pub has_deadline: bool,
     /// Whether the scorecard ends if the run without faults would hide the results of the other rows.
     pub ends_if_void: bool,
+    costs: Costs,
     /// Why the scorecard has ended before its last row, unless its time was over.
     ended_early: Option<&'static str>,
     began: Instant,
@@ -224,6 +225,7 @@ impl<'a> Card<'a> {
             busy: None,
             has_deadline: false,
             ends_if_void: false,
+            costs: Costs::default(),
             ended_early: None,
             began: Instant::now(),
             seconds: 0.0,
@@ -403,6 +405,7 @@ impl<'a> Card<'a> {
                 return false;
             }
         };
+        self.costs.add(run);
         if self.entries[index].row.is_fault_free {
             self.drop_unused_protocols(&run.steps);
         }

@@ -4,8 +4,9 @@
 //! survived keep this result ([`crate::series::common::groups`]). The row with the finding runs again on a fresh
 //! cluster, and those that have not begun wait for another group.
 //!
-//! A finding therefore costs two runs. A group has as many rows as have so far survived for each setback, so the first
-//! rows run alone, and so do those of a program with many findings.
+//! A row that survives in a group saves a start, and a *setback* costs a further run. A group has as many rows as the
+//! starts that were saved so far could pay for. The first rows therefore run alone, and so do those of a program with
+//! many findings and a quick start.
 use super::Card;
 use crate::series::common::groups::{Member, episodes};
 use crate::series::common::repeats::{AttemptResult, RowFact};
@@ -16,6 +17,7 @@ use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{FaultKind, Plan, seed};
 use splitbrain_search::scenario::Case;
+use std::time::Duration;
 
 /// The places that a row can have in a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +26,32 @@ pub(super) enum Sharing {
     /// Its faults would repair a replica that an earlier row has left stuck, before the final checks see this.
     First,
     Any,
+}
+
+/// The real time of the runs that had a cluster of their own.
+#[derive(Default)]
+pub(super) struct Costs {
+    total: Duration,
+    /// The part in which a cluster started or ended.
+    starts: Duration,
+}
+
+impl Costs {
+    pub fn add(&mut self, run: &FinishedRun) {
+        if run.has_left_setup {
+            self.total += run.duration;
+            self.starts += run
+                .duration
+                .saturating_sub((run.speed.real - run.speed.real_setup).into());
+        }
+    }
+
+    /// Returns the cost of a run, in starts.
+    fn of_run(&self) -> f64 {
+        self.total
+            .div_duration_f64(self.starts.max(Duration::from_millis(1)))
+            .max(1.0)
+    }
 }
 
 /// Returns `true` if `fault` can give a new process or a new connection to a replica that does not lead.
@@ -91,7 +119,8 @@ impl Card<'_> {
                 None => {}
             }
         }
-        ((survived + 1) / (setbacks + 1)).min((self.waiting.len() + 1).div_ceil(width.max(1)))
+        let affordable = f64::from(survived + 1) / (f64::from(setbacks) * self.costs.of_run() + 1.0);
+        (affordable as usize).min((self.waiting.len() + 1).div_ceil(width.max(1)))
     }
 
     /// Adds waiting rows to `members`, which has one row, while their plan `fits`. Returns this plan.

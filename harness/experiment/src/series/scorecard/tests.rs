@@ -540,6 +540,23 @@ fn a_group_grows_with_the_rows_that_have_survived() {
 }
 
 #[test]
+fn after_a_finding_rows_share_a_cluster_only_if_its_start_is_slow() {
+    for (start, size) in [(9, 2), (1, 1)] {
+        with_whole_card(|mut card, setting, _| {
+            run_first_rows(&mut card, setting, FAULT_FREE);
+            let (index, plan) = card.take(|_| true).unwrap();
+            let mut finding = run(&plan, Shows::Violation("exclusion"));
+            finding.has_left_setup = true;
+            finding.duration = Duration::from_secs(10);
+            finding.speed.real = Nanos::secs(10);
+            finding.speed.real_setup = Nanos::secs(start);
+            card.record(index, &plan, &finding, setting);
+            assert_eq!(next_group(&mut card, setting).0.len(), size);
+        });
+    }
+}
+
+#[test]
 fn no_row_of_a_group_repairs_what_an_earlier_one_has_left() {
     with_whole_card(|mut card, setting, _| {
         run_first_rows(&mut card, setting, FAULT_FREE);
