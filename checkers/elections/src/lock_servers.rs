@@ -153,7 +153,11 @@ fn began_without_grant(state: &State, rivals: &Rivals, fault: &LoggedFault) -> b
     };
     let is_new = |grant: &Grant| (fault.from..=rivals.began + lag).contains(&grant.from().time);
     let grants = state.grants.grants();
-    (from + lag..to).contains(&rivals.began) && grants.iter().any(is_frozen) && !grants.iter().any(is_new)
+    // Without a witness, the lock is on a paused server if there is no other one.
+    let is_only_server = state.servers.iter().all(|server| fault.action.hosts().contains(server));
+    let had_lock =
+        grants.iter().any(is_frozen) || (grants.is_empty() && is_only_server && !state.header.plan.has_members());
+    (from + lag..to).contains(&rivals.began) && had_lock && !grants.iter().any(is_new)
 }
 
 fn last_grant(state: &State, host: Name, time: Nanos) -> Option<&Grant> {

@@ -168,3 +168,12 @@ fn without_invariants(history: &History) -> Option<History> {
     header.plan.deploy.invariants.clear();
     remove(history, header, |body| matches!(body, Body::Invariant(..)))
 }
+
+/// The successor of this run leads without a lock while the only server is paused.
+#[test]
+fn a_pause_of_the_only_server_needs_no_witness_to_be_no_excuse() {
+    let history = super::Laboratory::new().run(&super::Case::of(96_832)).into_history();
+    let blind = Judged::new(without_witness(&history).unwrap());
+    assert!(blind.severity().is_some());
+    assert_eq!(blind.severity(), Judged::new(history).severity());
+}
