@@ -3,16 +3,20 @@
 //! The output lines must have the same order as the state changes that they report. A task must therefore not `await`
 //! between changing the shared state and writing the line.
 //!
-//! [`ProtocolWriter`] adds each line to a queue, and a thread copies the queue to standard output. The queue has no
+//! [`ProtocolWriter`] adds each line to a queue, and a thread or a task copies it to standard output. The queue has no
 //! limit, so that a full pipe neither blocks a task nor loses a line.
 use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{Outcome, UnsolicitedEvent};
 use std::io::Write;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::unix::pipe;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Most lines in one write.
+const MAX_BATCH: usize = 256;
 
 /// Ordered output of a process. All clones of a writer use the same queue.
 #[derive(Clone, Debug)]
@@ -40,6 +44,23 @@ impl ProtocolWriter {
                 && output.flush().is_ok()
             {
                 unwritten.send_modify(|count| *count -= 1);
+            }
+        });
+        writer
+    }
+
+    /// Creates a writer whose task writes all waiting lines to `output` with one system call.
+    pub(crate) fn spawn_task(mut output: pipe::Sender) -> ProtocolWriter {
+        let (writer, mut queue) = ProtocolWriter::new();
+        let unwritten = writer.unwritten.clone();
+        tokio::spawn(async move {
+            let mut lines = Vec::new();
+            while let count @ 1.. = queue.recv_many(&mut lines, MAX_BATCH).await {
+                let text: String = lines.drain(..).map(|line| line.to_json() + "\n").collect();
+                if output.write_all(text.as_bytes()).await.is_err() {
+                    return;
+                }
+                unwritten.send_modify(|left| *left -= count);
             }
         });
         writer

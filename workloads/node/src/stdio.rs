@@ -1,7 +1,7 @@
 //! Implements the candidate protocol: a process reads the runner's requests from standard input, and writes answers and
 //! events to standard output.
 //!
-//! A thread reads standard input. An async task is unsuitable, because a blocking read from a pipe cannot be cancelled.
+//! A process that may wait for its disk has a thread for each stream. Any other one has tasks, which cost less.
 //!
 //! If standard input or standard output is closed, the runner has disconnected, so the process exits. No other module
 //! may write to standard output.
@@ -12,6 +12,9 @@ use serde::Deserialize;
 use splitbrain_core::Outcome;
 use splitbrain_core::wire::{MAX_LINE_BYTES, Request};
 use std::io::{BufRead, BufReader, Read, Write};
+use std::os::fd::AsFd;
+use tokio::io::AsyncBufReadExt;
+use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 
 /// Maximum number of requests that wait for the event loop.
@@ -33,6 +36,24 @@ impl Stdio {
         Stdio::from_streams(std::io::stdin(), std::io::stdout())
     }
 
+    /// Like [`Stdio::for_current_process`], with tasks of the current runtime. Fails unless both streams are pipes.
+    pub fn on_pipes() -> std::io::Result<Stdio> {
+        let input = pipe::Receiver::from_owned_fd(std::io::stdin().as_fd().try_clone_to_owned()?)?;
+        let output = pipe::Sender::from_owned_fd(std::io::stdout().as_fd().try_clone_to_owned()?)?;
+        let writer = ProtocolWriter::spawn_task(output);
+        let (sender, requests) = mpsc::channel(MAX_REQUESTS);
+        let refusals = writer.clone();
+        tokio::spawn(async move {
+            let mut lines = tokio::io::BufReader::new(input).split(b'\n');
+            while let Ok(Some(line)) = lines.next_segment().await {
+                if let Some(request) = parse_request(&line, &refusals) {
+                    let _ = sender.send(request).await;
+                }
+            }
+        });
+        Ok(Stdio { requests, writer })
+    }
+
     /// Creates a connection that reads requests from `input` and writes lines to `output`. Starts one thread for the
     /// input and one thread for the output. Exits the process if a thread cannot start.
     pub fn from_streams(input: impl Read + Send + 'static, output: impl Write + Send + 'static) -> Stdio {
@@ -48,12 +69,21 @@ impl Stdio {
     }
 }
 
-/// Passes on the requests until the input ends. An invalid request with an id is answered with `fail`.
-fn read_requests(mut input: impl BufRead, requests: &mpsc::Sender<Request>, refusals: &ProtocolWriter) -> Result<()> {
+/// Returns the request in a line. An invalid request with an id is answered with `fail`.
+fn parse_request(line: &[u8], refusals: &ProtocolWriter) -> Option<Request> {
     #[derive(Deserialize)]
     struct Id {
         id: u64,
     }
+    let refuse = |error| match serde_json::from_slice(line) {
+        Ok(Id { id }) => refusals.write_answer(id, Outcome::Fail(format!("unknown request: {error}"))),
+        Err(_) => note(format_args!("standard input: invalid request: {error}")),
+    };
+    serde_json::from_slice(line).map_err(refuse).ok()
+}
+
+/// Passes on the requests until the input ends.
+fn read_requests(mut input: impl BufRead, requests: &mpsc::Sender<Request>, refusals: &ProtocolWriter) -> Result<()> {
     loop {
         let mut line = Vec::new();
         input
@@ -64,12 +94,8 @@ fn read_requests(mut input: impl BufRead, requests: &mpsc::Sender<Request>, refu
             ensure!(line.len() < MAX_LINE_BYTES, "a line is too long");
             return Ok(());
         }
-        match serde_json::from_slice::<Request>(&line) {
-            Ok(request) => requests.blocking_send(request)?,
-            Err(error) => match serde_json::from_slice(&line) {
-                Ok(Id { id }) => refusals.write_answer(id, Outcome::Fail(format!("unknown request: {error}"))),
-                Err(_) => note(format_args!("standard input: invalid request: {error}")),
-            },
+        if let Some(request) = parse_request(&line, refusals) {
+            requests.blocking_send(request)?;
         }
     }
 }

@@ -114,7 +114,7 @@ pub fn find_system(name: &str) -> Option<Box<dyn System>> {
 pub fn run_helper(kind: &str, settings: &str) -> Result<()> {
     let helper = find_helper(kind)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let ended = runtime.block_on(async { (helper.run)(settings, Stdio::for_current_process()).await });
+    let ended = runtime.block_on(async { (helper.run)(settings, Stdio::on_pipes()?).await });
     // The process must not wait for blocking tasks.
     runtime.shutdown_background();
     ended.with_context(|| format!("the helper {kind} failed"))
@@ -176,10 +176,13 @@ mod tests {
     fn an_unknown_helper_is_refused_with_the_known_names() {
         let error = find_helper("etcd").unwrap_err().to_string();
         assert!(error.contains("etcd-observer"), "{error}");
-        let error = format!("{:#}", run_helper("etcd-observer", "{}").unwrap_err());
-        assert!(
-            error.contains("etcd-observer") && error.contains("missing field"),
-            "{error}"
-        );
+        let stdio = Stdio::from_streams(std::io::empty(), std::io::sink());
+        let helper = (find_helper("etcd-observer").unwrap().run)("{}", stdio);
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        let error = format!("{:#}", runtime.block_on(helper).unwrap_err());
+        assert!(error.contains("missing field"), "{error}");
     }
 }

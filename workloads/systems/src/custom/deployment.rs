@@ -313,7 +313,8 @@ impl<'a> Deployment<'a> {
             name = splitbrain_core::deploy::OBSERVED_PROCESS;
         } else if !servers.is_empty() {
             let wait = wait_for_servers::HELPER.process_spec(self.site, host, name, &servers);
-            script = format!("\"$0\" \"$1\" \"$2\" \"$3\" </dev/null || exit; {script}");
+            // A helper needs pipes of its own, because it makes them non-blocking.
+            script = format!("_=$(: | \"$0\" \"$1\" \"$2\" \"$3\") || exit; {script}");
             arguments = wait.argv;
         }
         if let Some(folder) = &part.folder {

@@ -65,7 +65,7 @@ fn candidates_wait_for_the_servers_of_the_plan() {
         [
             "/bin/sh",
             "-c",
-            r#""$0" "$1" "$2" "$3" </dev/null || exit; exec ./c"#,
+            r#"_=$(: | "$0" "$1" "$2" "$3") || exit; exec ./c"#,
             "/opt/splitbrain",
             "helper",
             "wait-for-servers",
