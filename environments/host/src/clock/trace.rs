@@ -15,13 +15,13 @@
 mod signal_frames;
 
 use super::regs::Regs;
-use crate::linux::tree::ProcStat;
-use crate::linux::tree::read_proc;
+use crate::linux::ptrace::{interrupt, replace_mask, request, seize, thread_state, threads_of};
+use crate::linux::tree::{ProcStat, read_proc};
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use std::cell::{Cell, RefCell};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -119,22 +119,16 @@ impl StoppedProcess {
 
     /// Attaches to all threads that are not traced yet, and asks them to stop. Returns how many threads were added.
     fn seize(&mut self) -> Result<usize, TraceError> {
-        let tasks = fs::read_dir(format!("/proc/{}/task", self.pid)).map_err(|_| TraceError::Gone)?;
-        let tids = tasks.filter_map(|task| task.ok()?.file_name().to_str()?.parse::<i32>().ok());
-        let new: Vec<i32> = tids
+        let new: Vec<i32> = threads_of(self.pid)
             .filter(|tid| self.threads.iter().all(|thread| thread.tid != *tid))
             .collect();
         let mut seized = 0;
         for tid in new {
-            match request(libc::PTRACE_SEIZE, tid, 0, 0) {
-                Ok(()) => {}
-                Err(Errno::ESRCH) => continue,
-                Err(_) if thread_is_dead(self.pid, tid) => continue,
-                Err(error) => return Err(TraceError::Other(refused(self.pid, error))),
+            if !seize(tid, 0).map_err(TraceError::Other)? {
+                continue;
             }
             seized += 1;
-            // An error means that the thread has just ended.
-            let _ = request(libc::PTRACE_INTERRUPT, tid, 0, 0);
+            interrupt(tid);
             self.threads.push(Thread {
                 tid,
                 state: State::StopRequested,
@@ -155,7 +149,7 @@ impl StoppedProcess {
                     Event::None => {}
                     Event::Stop => thread.state = State::Stopped,
                     // After the signal is delivered, the thread stops at the first instruction of the handler.
-                    Event::Signal(signal) => drop(request(libc::PTRACE_CONT, thread.tid, 0, signal)),
+                    Event::Signal(signal) => drop(request(libc::PTRACE_CONT, thread.tid, signal)),
                     Event::Ended => return false,
                 }
                 true
@@ -166,7 +160,7 @@ impl StoppedProcess {
             };
             if begin.elapsed() > SOON && inside(self.pid, first.tid).is_some() {
                 first.state = State::InSystemCall;
-            } else if begin.elapsed() > SOON && thread_is_dead(self.pid, first.tid) {
+            } else if begin.elapsed() > SOON && thread_state(first.tid).is_none() {
                 // The kernel reports the end of the main thread only after all other threads have ended.
                 return Err(TraceError::Gone);
             } else if begin.elapsed() > MAX_WAIT {
@@ -271,7 +265,7 @@ impl StoppedProcess {
     /// Detaches from all threads. Returns how long the process was stopped.
     fn release_all(&mut self) -> Duration {
         // Stopped threads are released first, without waiting for the other threads.
-        let detach = |tid| request(libc::PTRACE_DETACH, tid, 0, 0).is_ok();
+        let detach = |tid| request(libc::PTRACE_DETACH, tid, 0).is_ok();
         self.threads
             .retain(|thread| thread.state != State::Stopped || !detach(thread.tid));
         let held = self.since.elapsed();
@@ -315,7 +309,7 @@ fn release_if_stopped(pid: i32, tid: i32) -> bool {
         Event::Signal(signal) => signal,
         Event::Ended => return true,
     };
-    let _ = request(libc::PTRACE_DETACH, tid, 0, signal);
+    let _ = request(libc::PTRACE_DETACH, tid, signal);
     true
 }
 
@@ -337,17 +331,14 @@ struct BlockedSignals {
 
 impl BlockedSignals {
     fn begin(pid: i32, tid: i32) -> Result<BlockedSignals, Errno> {
-        let mut mask = 0_u64;
-        let all = !(1_u64 << (libc::SIGTRAP - 1));
-        mask_request(libc::PTRACE_GETSIGMASK, tid, &raw mut mask)?;
-        mask_request(libc::PTRACE_SETSIGMASK, tid, (&raw const all).cast_mut())?;
+        let mask = replace_mask(tid, !(1 << (libc::SIGTRAP - 1)))?;
         let stop = Cell::new(false);
         Ok(BlockedSignals { pid, tid, mask, stop })
     }
 
     /// Keeps the thread's current signal mask instead of the saved mask. Used after `sigreturn` has restored the mask.
     fn keep_current_mask(mut self) -> Result<(), Errno> {
-        mask_request(libc::PTRACE_GETSIGMASK, self.tid, &raw mut self.mask)
+        replace_mask(self.tid, u64::MAX).map(|current| self.mask = current)
     }
 
     /// Runs the thread until it receives SIGTRAP. `run` is the `ptrace` request that resumes the thread.
@@ -355,7 +346,7 @@ impl BlockedSignals {
         let pid = self.pid;
         let tid = self.tid;
         let begin = Instant::now();
-        let go_on = || request(run, tid, 0, 0).map_err(|_| TraceError::Gone);
+        let go_on = || request(run, tid, 0).map_err(|_| TraceError::Gone);
         go_on()?;
         loop {
             match event(pid, tid) {
@@ -373,7 +364,7 @@ impl BlockedSignals {
                 Event::Stop => go_on()?,
                 Event::Ended => return Err(TraceError::Gone),
                 // The kernel reports the end of the main thread only after all other threads have ended.
-                Event::None if begin.elapsed() > SOON && thread_is_dead(pid, tid) => return Err(TraceError::Gone),
+                Event::None if begin.elapsed() > SOON && thread_state(tid).is_none() => return Err(TraceError::Gone),
                 Event::None if begin.elapsed() > MAX_WAIT => {
                     return Err(TraceError::Other(format!(
                         "thread {tid} of pid {pid} did not return from a call"
@@ -388,7 +379,7 @@ impl BlockedSignals {
 impl Drop for BlockedSignals {
     fn drop(&mut self) {
         // An error means that the thread has ended.
-        let _ = mask_request(libc::PTRACE_SETSIGMASK, self.tid, &raw mut self.mask);
+        let _ = replace_mask(self.tid, self.mask);
         if self.stop.get() {
             // SIGSTOP is sent again, because `until_trap` has ignored the first SIGSTOP.
             let _ = nix::sys::signal::kill(Pid::from_raw(self.pid), Signal::SIGSTOP);
@@ -399,18 +390,6 @@ impl Drop for BlockedSignals {
 /// Sleeps for 5 us between two polls of a traced thread. The callers must poll, because `waitid` has no timeout.
 fn sleep_briefly() {
     std::thread::sleep(Duration::from_micros(5));
-}
-
-pub(super) fn request(request: libc::c_uint, tid: i32, address: usize, data: i32) -> Result<(), Errno> {
-    // SAFETY: none of the requests used here accesses the memory of this process.
-    let done = unsafe { libc::ptrace(request, tid, address, data as libc::c_long) };
-    Errno::result(done).map(drop)
-}
-
-fn mask_request(request: libc::c_uint, tid: i32, mask: *mut u64) -> Result<(), Errno> {
-    // SAFETY: `mask` points to eight bytes, which is the size in the third argument.
-    let done = unsafe { libc::ptrace(request, tid, 8, mask) };
-    Errno::result(done).map(drop)
 }
 
 /// Checks, without blocking, whether a traced thread has stopped or exited. The exit status of a child process stays
@@ -459,34 +438,6 @@ fn inside(pid: i32, tid: i32) -> Option<(u64, u64)> {
     let mut number = || u64::from_str_radix(words.next()?.strip_prefix("0x")?, 16).ok();
     let at = number()?;
     Some((number()?, at))
-}
-
-pub(super) fn thread_is_dead(pid: i32, tid: i32) -> bool {
-    let stat = read_proc(format!("/proc/{pid}/task/{tid}/stat"));
-    let state = |stat: String| stat.rsplit_once(')')?.1.trim_start().chars().next();
-    stat.ok().and_then(state).is_none_or(|state| matches!(state, 'Z' | 'X'))
-}
-
-/// Returns the reason why a process cannot be traced, with advice for the user.
-pub(super) fn refused(pid: i32, error: Errno) -> String {
-    let status = read_proc(format!("/proc/{pid}/status")).unwrap_or_default();
-    let tracer = status
-        .lines()
-        .find_map(|line| line.strip_prefix("TracerPid:"))
-        .map(str::trim);
-    let why = match (tracer, yama()) {
-        (Some(tracer), _) if tracer != "0" => format!("pid {tracer} already traces this process, for example strace"),
-        (_, 3) => "kernel.yama.ptrace_scope is 3, which forbids tracing until the next boot".to_string(),
-        (_, 1 | 2) => "kernel.yama.ptrace_scope forbids tracing: set this parameter to 0, or run as root".to_string(),
-        _ => "tracing needs CAP_SYS_PTRACE or the same user as the process".to_string(),
-    };
-    format!("failed to stop pid {pid} (ptrace): {error}: {why}")
-}
-
-/// Returns the sysctl `kernel.yama.ptrace_scope`, which restricts `ptrace`, or 0 if the kernel lacks this setting.
-fn yama() -> u32 {
-    let scope = fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope");
-    scope.ok().and_then(|scope| scope.trim().parse().ok()).unwrap_or(0)
 }
 
 fn failed(action: &str, pid: i32, error: &dyn std::fmt::Display) -> TraceError {

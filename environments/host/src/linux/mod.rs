@@ -9,6 +9,7 @@
 
 pub mod activity;
 pub mod child;
+pub(crate) mod ptrace;
 mod stderr_note;
 pub mod threads;
 pub mod tree;

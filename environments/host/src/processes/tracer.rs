@@ -13,6 +13,7 @@
 //! Caveats: processes that the runtime starts later, such as probes, are not paused. A program that is already traced
 //! cannot be reached.
 use super::tree::{self, ProcStat};
+use crate::linux::ptrace::{self, thread_state, threads_of};
 use crate::linux::threads::spawn_named;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -87,7 +88,7 @@ fn execute(order: Order, pause: &mut Option<Trace>, find: impl Fn() -> Vec<i32> 
         }
         Order::Resume => {
             pause.take().into_iter().for_each(|pause| pause.end(false));
-            if let Some(thread) = threads.iter().find(|thread| state(**thread) == Some('t')) {
+            if let Some(thread) = threads.iter().find(|thread| thread_state(**thread) == Some('t')) {
                 return Err(format!("the thread {thread} of the container is still stopped"));
             }
         }
@@ -123,41 +124,18 @@ fn threads_of_container(container: &str) -> Vec<i32> {
             .map(|stat| stat.pid),
     );
     let program = own.iter().filter(|stat| !probes.contains(&stat.pid));
-    program.flat_map(|stat| threads_of(stat.pid)).collect()
+    program.flat_map(|stat| living_threads(stat.pid)).collect()
 }
 
-fn threads_of(pid: i32) -> Vec<i32> {
-    let entries = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
-    let threads = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    threads.filter(|thread| state(*thread).is_some()).collect()
-}
-
-/// Returns the state of a thread, or `None` if it has ended.
-fn state(thread: i32) -> Option<char> {
-    let stat = tree::read_proc(format!("/proc/{thread}/task/{thread}/stat")).ok()?;
-    let state = stat.rsplit_once(") ")?.1.chars().next();
-    state.filter(|state| !matches!(state, 'Z' | 'X'))
+fn living_threads(pid: i32) -> Vec<i32> {
+    threads_of(pid)
+        .filter(|thread| thread_state(*thread).is_some())
+        .collect()
 }
 
 /// An interrupted thread in the state D stops before it leaves the kernel. This also covers the caller of `vfork(2)`.
 fn is_moving(thread: i32) -> bool {
-    matches!(state(thread), Some('R' | 'S'))
-}
-
-fn ptrace(request: impl Into<i64>, thread: i32, options: i32) -> io::Result<()> {
-    // SAFETY: the requests of this module have no pointer arguments.
-    match unsafe {
-        libc::syscall(
-            libc::SYS_ptrace,
-            request.into(),
-            i64::from(thread),
-            0_i64,
-            i64::from(options),
-        )
-    } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
+    matches!(thread_state(thread), Some('R' | 'S'))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -184,7 +162,7 @@ impl Trace {
             let _ = report.send(threads.clone());
             if end.recv() == Ok(true) {
                 for thread in threads.unwrap_or_default() {
-                    let _ = ptrace(libc::PTRACE_SETOPTIONS, thread, libc::PTRACE_O_EXITKILL);
+                    let _ = ptrace::request(libc::PTRACE_SETOPTIONS, thread, libc::PTRACE_O_EXITKILL);
                 }
             }
             nix::unistd::gettid().as_raw()
@@ -219,15 +197,9 @@ fn seize(find: impl Fn() -> Vec<i32>, how: Seize) -> Result<Vec<i32>, String> {
         let had_stopped = !seized.iter().any(|thread| is_moving(*thread));
         let new: Vec<_> = find().into_iter().filter(|thread| !seized.contains(thread)).collect();
         for thread in &new {
-            match ptrace(libc::PTRACE_SEIZE, *thread, options) {
-                Err(error) if state(*thread).is_some() => {
-                    return Err(format!(
-                        "failed to trace the thread {thread} of the container: {error}; the node must allow ptrace \
-                         with the capability SYS_PTRACE, and no debugger may be attached"
-                    ));
-                }
-                _ if how == Seize::Stop => drop(ptrace(libc::PTRACE_INTERRUPT, *thread, 0)),
-                _ => {}
+            ptrace::seize(*thread, options).map_err(|why| format!("{why}; the node must allow SYS_PTRACE"))?;
+            if how == Seize::Stop {
+                ptrace::interrupt(*thread);
             }
         }
         seized.extend(&new);
@@ -258,7 +230,7 @@ mod tests {
         // After this exchange, the process sleeps or runs, and loads no more files.
         child.stdin.as_ref().unwrap().write_all(b"x").unwrap();
         child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
-        (child, move || threads_of(pid))
+        (child, move || living_threads(pid))
     }
 
     #[test]
@@ -271,7 +243,7 @@ mod tests {
                 .contains("not stopped")
         );
         execute(Order::Pause, &mut pause, find).unwrap();
-        assert_eq!(state(find()[0]), Some('t'));
+        assert_eq!(thread_state(find()[0]), Some('t'));
         execute(Order::Verify, &mut pause, find).unwrap();
         execute(Order::Resume, &mut pause, find).unwrap();
         assert!(child.wait().unwrap().success());

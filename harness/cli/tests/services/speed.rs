@@ -108,10 +108,42 @@ fn a_step_of_the_clock_moves_a_wait_for_a_time() {
     assert!(log.contains("minutes: 3"), "{log}");
 }
 
+/// The bytes are the instructions `rdtsc` and `ret`.
+#[cfg(target_arch = "x86_64")]
+const READ_COUNTER: &str = r"import ctypes, mmap
+code = mmap.mmap(-1, 4096, prot=7)
+code.write(b'\x0f\x31\xc3')
+counter = ctypes.CFUNCTYPE(ctypes.c_uint32)(ctypes.addressof(ctypes.c_char.from_buffer(code)))
+assert len({time.sleep(0.05) or counter() for _ in range(5)}) == 5";
+
+/// Gives itself a seccomp filter that kills it at each further one, and then compares the time of a file with its
+/// clock. The numbers are those of x86-64.
+#[cfg(target_arch = "x86_64")]
+const CONFINED: &str = r#"import ctypes, os, struct, time
+steps = [(0x20, 0, 0, 0), (0x15, 1, 0, 157), (0x15, 0, 1, 317), (6, 0, 0, 0x80000000), (6, 0, 0, 0x7FFF0000)]
+code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+prctl = ctypes.CDLL(None).prctl
+assert prctl(38, 1, 0, 0, 0) == prctl(22, 2, struct.pack("HP", len(steps), ctypes.addressof(code)), 0, 0) == 0
+print("won", flush=True)
+time.sleep(100)
+open("file", "w").close()
+print("age in minutes:", round((time.time() - os.stat("file").st_mtime) / 60), flush=True)
+time.sleep(3600)"#;
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn a_program_with_its_own_filter_skips_time() {
+    let (log, notes) = run_python(CONFINED, "2m", "");
+    assert!(log.contains("age in minutes: 0"), "{log}");
+    assert!(notes.contains("the programs saw"), "{notes}");
+}
+
 #[test]
 fn what_cannot_follow_a_jump_keeps_the_real_time() {
     for (work, reason) in [
         ("os.read(os.open('/proc/uptime', os.O_RDONLY), 1)", "reads /proc/uptime"),
+        #[cfg(target_arch = "x86_64")]
+        (READ_COUNTER, "from the counter of the processor"),
         ("for _ in range(30_000): os.stat('/usr')", "looks at so many files"),
     ] {
         // The setup waits for the line, so the work is done however slow the machine is.

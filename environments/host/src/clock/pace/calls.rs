@@ -1,5 +1,6 @@
-//! Lists the system calls that depend on the time, and builds the seccomp filter that stops them.
+//! Lists the system calls that depend on the time, and builds the seccomp filters that stop them.
 use super::gate;
+pub(super) use crate::clock::regs::Call;
 use libc::c_long;
 
 #[cfg(target_arch = "x86_64")]
@@ -105,13 +106,6 @@ pub(super) const INSPECTIONS: &[(c_long, usize)] = &[
     (libc::SYS_lstat, 1),
 ];
 
-/// A system call with its arguments.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Call {
-    pub number: c_long,
-    pub arguments: [u64; 6],
-}
-
 /// What a timeout counts from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
@@ -126,11 +120,6 @@ pub(super) fn is_paced(clock: libc::clockid_t) -> bool {
 }
 
 impl Call {
-    pub fn new(number: c_long, first: &[u64]) -> Call {
-        let arguments = std::array::from_fn(|n| first.get(n).copied().unwrap_or(0));
-        Call { number, arguments }
-    }
-
     /// Returns an argument of the type `int`.
     pub(super) fn int(&self, position: usize) -> i32 {
         self.arguments[position] as i32
@@ -154,6 +143,11 @@ impl Call {
             _ => Origin::Now,
         };
         Some(Timeout { position, unit, origin })
+    }
+
+    /// Returns `true` if a call that the filter has stopped may give the program a filter of its own.
+    pub(super) fn restricts_calls(&self) -> bool {
+        matches!(self.number, libc::SYS_seccomp | libc::SYS_prctl)
     }
 
     /// Returns `true` if the call waits, and counts its timeout from its start.
@@ -240,16 +234,43 @@ fn if_timed(position: usize, unit: Unit) -> Vec<Instruction> {
     }
 }
 
-/// Returns the filter as an array of `sock_filter`.
-pub(super) fn filter() -> Vec<u8> {
+/// A seccomp filter of the pacer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Filter {
+    /// Stops the calls that wait, or that read a clock. Each process has it from its start.
+    Time,
+    /// Stops the [`INSPECTIONS`]. Their results are right until the first jump, so a process gets it only then, and
+    /// the start of a program runs at its own speed.
+    Files,
+}
+
+impl Filter {
+    /// Returns the filter as an array of `sock_filter`.
+    pub fn bytes(self) -> Vec<u8> {
+        let allow = answer(libc::SECCOMP_RET_ALLOW);
+        let mut program = vec![load(4), equals(AUDIT_ARCH, 1, 0), allow, load(0)];
+        let mut on = |number: c_long, body: &[Instruction]| {
+            program.push(equals(number as u32, 0, body.len()));
+            program.extend(body);
+        };
+        match self {
+            Filter::Time => add_time_rules(on),
+            Filter::Files => {
+                for (number, _) in INSPECTIONS {
+                    on(*number, &[answer(libc::SECCOMP_RET_TRACE)]);
+                }
+            }
+        }
+        program.push(allow);
+        program.into_iter().flat_map(Instruction::bytes).collect()
+    }
+}
+
+/// `on` takes the number of a call, and the instructions that decide about it.
+fn add_time_rules(mut on: impl FnMut(c_long, &[Instruction])) {
     let trace = answer(libc::SECCOMP_RET_TRACE);
     let allow = answer(libc::SECCOMP_RET_ALLOW);
     let fail = |error: i32| answer(libc::SECCOMP_RET_ERRNO | error.cast_unsigned());
-    let mut program = vec![load(4), equals(AUDIT_ARCH, 1, 0), allow, load(0)];
-    let mut on = |number: c_long, body: &[Instruction]| {
-        program.push(equals(number as u32, 0, body.len()));
-        program.extend(body);
-    };
     for number in READINGS {
         on(*number, &[load_argument(5), equals(REAL_TIME_MARK, 1, 0), trace, allow]);
     }
@@ -264,7 +285,9 @@ pub(super) fn filter() -> Vec<u8> {
         on(number, &[body, if_timed(position, unit)].concat());
     }
     TIMERS.iter().for_each(|number| on(*number, &[trace]));
-    INSPECTIONS.iter().for_each(|(number, _)| on(*number, &[trace]));
+    on(libc::SYS_seccomp, &[trace]);
+    let sets_filter = equals(libc::PR_SET_SECCOMP.cast_unsigned(), 0, 1);
+    on(libc::SYS_prctl, &[load_argument(0), sets_filter, trace, allow]);
     for &(number, path) in OPENINGS {
         let flags = keep_bits(libc::O_ACCMODE | libc::O_DIRECTORY);
         let reads = equals(libc::O_RDONLY.cast_unsigned(), 0, 1);
@@ -283,6 +306,4 @@ pub(super) fn filter() -> Vec<u8> {
         allow,
     ];
     on(libc::SYS_close, &opens_gate);
-    program.push(allow);
-    program.into_iter().flat_map(Instruction::bytes).collect()
 }

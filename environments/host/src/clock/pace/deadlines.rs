@@ -2,8 +2,9 @@
 use super::line::real_now;
 use super::tracer::{InjectedCall, Purpose, Thread, Tracer};
 use super::window::Window;
-use crate::clock::trace::request;
+use crate::linux::ptrace::interrupt;
 use splitbrain_core::Name;
+use std::collections::BTreeMap;
 
 impl Thread {
     /// Returns when the wait of the thread should end, unless the pacer has ended it.
@@ -18,12 +19,30 @@ impl Thread {
     }
 }
 
-/// An error means that the thread has ended.
-fn interrupt(tid: i32) {
-    let _ = request(libc::PTRACE_INTERRUPT, tid, 0, 0);
+/// Lets a thread of the process enter a call, so that the pacer can borrow it.
+fn interrupt_lender(threads: &BTreeMap<i32, Thread>, pid: i32) {
+    let own = threads
+        .iter()
+        .filter(|(_, thread)| thread.pid == pid && !thread.is_stopped);
+    // The kernel gives a signal to the main thread, unless this one is borrowed.
+    if let Some((tid, _)) = own.min_by_key(|(tid, thread)| (**tid == pid, thread.socket_wait.is_some())) {
+        interrupt(*tid);
+    }
 }
 
 impl Tracer {
+    /// Begins to give the filter for files to the processes that lack it. Returns `false` if there is none.
+    pub(super) fn add_file_filters(&mut self) -> bool {
+        let mut has_begun = false;
+        for (pid, process) in &mut self.processes {
+            if process.request_file_filter() {
+                interrupt_lender(&self.threads, *pid);
+                has_begun = true;
+            }
+        }
+        has_begun
+    }
+
     /// Returns `false` for a thread that is paused.
     pub(super) fn has_deadlines(&self, thread: &Thread) -> bool {
         !thread.is_stopped && !self.conditions.paused.contains(&thread.host)
@@ -100,16 +119,8 @@ impl Tracer {
                 }
                 is_set
             });
-            let own = self
-                .threads
-                .iter()
-                .filter(|(_, thread)| thread.pid == *pid && !thread.is_stopped);
-            // The kernel gives the signal to the main thread, unless this one is borrowed.
-            let lender = own.min_by_key(|(tid, thread)| (*tid == pid, thread.socket_wait.is_some()));
-            if let Some((tid, _)) = lender
-                && calls.len() > waiting
-            {
-                interrupt(*tid);
+            if calls.len() > waiting {
+                interrupt_lender(&self.threads, *pid);
             }
         }
         next

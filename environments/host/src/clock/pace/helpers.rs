@@ -1,5 +1,6 @@
 //! Lists the threads that are not traced. They are the harness itself, with its switch, proxies and disks.
 use crate::linux::activity::ThreadProbe;
+use crate::linux::ptrace::{ids_in, threads_of};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -10,11 +11,6 @@ pub(super) struct Helpers {
     /// `/proc/loadavg`, which ends with the newest id of the pid namespace.
     load: Option<File>,
     newest: Vec<u8>,
-}
-
-fn ids_in(folder: &str) -> impl Iterator<Item = i32> + use<> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 impl Helpers {
@@ -30,7 +26,7 @@ impl Helpers {
         self.newest = newest.unwrap_or_default().to_vec();
         let own = std::process::id().cast_signed();
         self.processes = ids_in("/proc").filter(|pid| *pid != own && !is_traced(*pid)).collect();
-        let threads_of = |&pid| ids_in(&format!("/proc/{pid}/task")).map(move |tid| ThreadProbe::open(pid, tid));
-        self.threads = self.processes.iter().flat_map(threads_of).flatten().collect();
+        let probes_of = |&pid| threads_of(pid).map(move |tid| ThreadProbe::open(pid, tid));
+        self.threads = self.processes.iter().flat_map(probes_of).flatten().collect();
     }
 }

@@ -44,7 +44,7 @@ impl Tracer {
         let now = self.line.now();
         for (tid, thread) in &mut self.threads {
             let process = self.processes.get(&thread.pid);
-            if !process.is_some_and(|process| process.has_run && process.has_socket_timeouts)
+            if !process.is_some_and(|process| process.has_run && process.heritage.has_socket_timeouts)
                 || matches!(thread.inside, Some((_, Purpose::Wait(_) | Purpose::SocketWait(_))))
             {
                 continue;
@@ -86,7 +86,8 @@ impl Tracer {
         if self.helpers.threads.iter().any(ThreadProbe::is_busy) {
             return Err(0);
         }
-        (self.measure() == before).then_some(before.0).ok_or(0)
+        let is_idle = self.measure() == before && !self.add_file_filters();
+        is_idle.then_some(before.0).ok_or(0)
     }
 
     /// Says who has the id that [`Tracer::scan`] has returned.

@@ -7,7 +7,7 @@
 //! To make a call of its own in a process, the pacer *borrows* a thread at the entry of any call. It replaces the call,
 //! and afterwards sets the thread back to the instruction of its own call. The thread gets no signal until it has
 //! entered this call again, because a signal must end a call that blocks.
-use super::calls::{self, Call, INSPECTIONS, OPENINGS, READINGS};
+use super::calls::{Call, Filter, INSPECTIONS, OPENINGS, READINGS};
 use super::files;
 use super::line::TimeLine;
 use super::proc_files::{OpenFile, ProcFile, Use};
@@ -18,6 +18,7 @@ use super::{blocked, redis, waits};
 use crate::clock::regs::Regs;
 use crate::clock::skew_params;
 use crate::linux::activity::processor_time;
+use crate::linux::ptrace::replace_mask;
 use crate::linux::tree::read_proc;
 use nix::errno::Errno;
 use std::fs::File;
@@ -32,8 +33,6 @@ const RED_ZONE: u64 = 128;
 /// Results with which the kernel repeats a call: also after a handler with `SA_RESTART`, and with its remaining time.
 const ERESTARTSYS: i64 = 512;
 const ERESTART_RESTARTBLOCK: i64 = 516;
-const GET_SIGNAL_MASK: libc::c_uint = 0x420a;
-const SET_SIGNAL_MASK: libc::c_uint = 0x420b;
 const UNREAD_UPTIME: &str = "reads /proc/uptime in a way that cannot follow a jump";
 
 /// The call that a thread makes in place of its own, and why.
@@ -44,25 +43,17 @@ fn scratch(regs: &Regs, bytes: usize) -> u64 {
     regs.stack_pointer().wrapping_sub(RED_ZONE + bytes as u64) & !15
 }
 
-/// Writes the filter below the stack. Returns the call that installs it.
-fn filter_call(memory: &File, regs: &Regs) -> Option<Call> {
-    let steps = calls::filter();
+/// Writes a filter below the stack. Returns the call that installs it in all threads.
+fn filter_call(filter: Filter, memory: &File, regs: &Regs) -> Option<Call> {
+    let steps = filter.bytes();
     let address = scratch(regs, 16 + steps.len());
     let header = [steps.len() as u64 / 8, address + 16].map(u64::to_ne_bytes);
     memory.write_all_at(&[header.concat(), steps].concat(), address).ok()?;
     let mode = u64::from(libc::SECCOMP_SET_MODE_FILTER);
-    Some(Call::new(libc::SYS_seccomp, &[mode, 0, address]))
-}
-
-/// Lets a thread block the signals in `mask`. Returns those that it blocked before.
-fn replace_mask(tid: i32, mask: u64) -> u64 {
-    let mut old = 0_u64;
-    // SAFETY: each request uses the eight bytes that its third argument names. It fails only for a dead thread.
-    unsafe {
-        libc::ptrace(GET_SIGNAL_MASK, tid, 8_usize, &raw mut old);
-        libc::ptrace(SET_SIGNAL_MASK, tid, 8_usize, &raw const mask);
-    }
-    old
+    Some(Call::new(
+        libc::SYS_seccomp,
+        &[mode, libc::SECCOMP_FILTER_FLAG_TSYNC, address],
+    ))
 }
 
 impl Thread {
@@ -91,8 +82,16 @@ impl Tracer {
     /// Handles the entry of a call. `is_timed` says that the filter has stopped it.
     pub(super) fn enter(&mut self, tid: i32, is_timed: bool) -> Option<()> {
         let regs = Regs::from_thread(tid).ok()?;
-        let (changed, purpose) = match self.borrow_thread(tid, &regs) {
+        let restricts_calls = is_timed && regs.system_call().restricts_calls();
+        let process = self.processes.get_mut(&self.threads.get(&tid)?.pid)?;
+        // The filter of a program may forbid a further one.
+        if restricts_calls && process.clocks.is_some() {
+            process.request_file_filter();
+            process.heritage.is_restricted = true;
+        }
+        let (changed, purpose) = match self.borrow_thread(tid, &regs, is_timed) {
             Some(borrowed) => borrowed,
+            None if restricts_calls => return None,
             None if is_timed => self.enter_timed(tid, &regs)?,
             None => self.enter_watched(tid, regs.system_call())?,
         };
@@ -104,27 +103,40 @@ impl Tracer {
     }
 
     /// Returns the next call that the pacer needs of the process. Without one, the thread gets its signals back.
-    fn borrow_thread(&mut self, tid: i32, regs: &Regs) -> Option<Replacement> {
+    fn borrow_thread(&mut self, tid: i32, regs: &Regs, is_timed: bool) -> Option<Replacement> {
         let thread = self.threads.get_mut(&tid)?;
         let process = self.processes.get_mut(&thread.pid)?;
-        let borrowed = std::iter::from_fn(|| process.injected_calls.pop()).find_map(|injected_call| {
-            let call = match injected_call {
-                InjectedCall::InstallFilter => filter_call(&process.memory, regs)?,
-                InjectedCall::ForbidNewPrivileges => Call::new(libc::SYS_prctl, &[libc::PR_SET_NO_NEW_PRIVS as u64, 1]),
-                InjectedCall::Repeat(key) => {
-                    process
-                        .timers
-                        .get_mut(&key)?
-                        .call_on(self.line, &process.memory, scratch(regs, 32))?
-                }
-            };
-            Some((call, Purpose::Borrowed(injected_call)))
-        });
+        let is_probed = process.clocks.is_some() && !process.is_observer && !process.heritage.is_restricted;
+        let is_wait = is_timed && is_probed && regs.system_call().timeout().is_some();
+        // A thread that must make another call first enters its own one again.
+        let is_next = process.injected_calls.is_empty();
+        let probe = is_next.then(|| thread.counter_probe.enter(tid, is_wait)).flatten();
+        let others = std::iter::from_fn(|| process.injected_calls.pop());
+        let borrowed = probe
+            .map(InjectedCall::Probe)
+            .into_iter()
+            .chain(others)
+            .find_map(|injected_call| {
+                let call = match injected_call {
+                    InjectedCall::Install(filter) => filter_call(filter, &process.memory, regs)?,
+                    InjectedCall::ForbidNewPrivileges => {
+                        Call::new(libc::SYS_prctl, &[libc::PR_SET_NO_NEW_PRIVS as u64, 1])
+                    }
+                    InjectedCall::Probe(call) => call,
+                    InjectedCall::Repeat(key) => {
+                        process
+                            .timers
+                            .get_mut(&key)?
+                            .call_on(self.line, &process.memory, scratch(regs, 32))?
+                    }
+                };
+                Some((call, Purpose::Borrowed(injected_call)))
+            });
         if borrowed.is_some() {
             process.borrowed += 1;
-            thread.own_mask.get_or_insert_with(|| replace_mask(tid, u64::MAX));
+            thread.own_mask = thread.own_mask.or_else(|| replace_mask(tid, u64::MAX).ok());
         } else if let Some(own) = thread.own_mask.take() {
-            replace_mask(tid, own);
+            replace_mask(tid, own).ok()?;
         }
         borrowed
     }
@@ -169,7 +181,7 @@ impl Tracer {
         } else if INSPECTIONS.iter().any(|inspection| inspection.0 == call.number) {
             self.enter_inspection(tid, call)
         } else if call.number == libc::SYS_setsockopt {
-            process.has_socket_timeouts = true;
+            process.heritage.has_socket_timeouts = true;
             None
         } else if READINGS.contains(&call.number) {
             Some((call, Purpose::Reading))
@@ -326,16 +338,23 @@ impl Tracer {
         };
         process.borrowed -= 1;
         match injected_call {
-            InjectedCall::InstallFilter if result == -i64::from(libc::EACCES) => {
+            InjectedCall::Install(_) if result == -i64::from(libc::EACCES) => {
                 process
                     .injected_calls
-                    .extend([InjectedCall::InstallFilter, InjectedCall::ForbidNewPrivileges]);
+                    .extend([injected_call, InjectedCall::ForbidNewPrivileges]);
             }
-            InjectedCall::InstallFilter | InjectedCall::ForbidNewPrivileges if result < 0 => {
+            InjectedCall::Install(_) | InjectedCall::ForbidNewPrivileges if result != 0 => {
                 process.injected_calls.clear();
-                let error = Errno::from_raw(-result as i32);
+                // The run keeps real time, so the filter is not requested again.
+                process.heritage.has_file_filter = true;
+                // A positive result is a thread with other filters.
+                let error = Errno::from_raw(if result < 0 { -result as i32 } else { libc::ESRCH });
                 self.obstacle
                     .get_or_insert(format!("the kernel refuses a seccomp filter: {error}"));
+            }
+            InjectedCall::Install(Filter::Files) => {
+                process.heritage.has_file_filter = true;
+                self.seen_stamp = skew_params::read(libc::CLOCK_REALTIME);
             }
             _ => {}
         }

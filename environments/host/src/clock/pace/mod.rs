@@ -8,7 +8,8 @@
 //! filter stops the calls that have a timeout (`calls`), so the pacer knows each deadline (`waits`, `timers`,
 //! `blocked`). It tells the control process whether all threads sleep (`idle`), and how far time may then jump
 //! (`window`). After a jump, it ends the waits that are due. It also corrects the times in `/proc` (`proc_files`) and
-//! those of files (`files`), and keeps Valkey from the processor's counter (`redis`).
+//! those of files (`files`), notices programs that read the processor's counter (`counter`), and keeps Valkey
+//! from it (`redis`).
 //!
 //! A process is traced before it starts its program: a child waits for this ([`Admission`]), and so does the
 //! entry point of a container ([`gate`]). The kernel kills all traced processes when the pacer ends.
@@ -17,6 +18,7 @@
 mod blocked;
 mod calls;
 mod client;
+mod counter;
 mod deadlines;
 mod files;
 pub mod gate;
@@ -26,7 +28,6 @@ mod interception;
 mod line;
 mod proc_files;
 mod redis;
-mod registers;
 mod serve;
 mod timers;
 mod tracer;
@@ -98,7 +99,7 @@ pub enum Path {
 }
 
 /// The answer of a pacer.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PaceReport {
     /// What keeps time from jumping.
     pub busy: Option<String>,

@@ -1,5 +1,6 @@
 //! Follows the traced processes and threads, and handles their stops. The module `interception` changes their calls.
-use super::calls::Call;
+use super::calls::{Call, Filter};
+use super::counter::{self, CounterProbe};
 use super::files::Delay;
 use super::helpers::Helpers;
 use super::line::{Past, TimeLine};
@@ -10,8 +11,9 @@ use super::{Answer, Conditions, Order, PaceOrder, PaceReport, redis};
 use crate::clock::process::{ParameterWriter, TargetProcess};
 use crate::clock::regs::Regs;
 use crate::clock::skew_params::SkewParams;
-use crate::clock::trace::{TraceError, refused, request, thread_is_dead};
+use crate::clock::trace::TraceError;
 use crate::linux::activity::ThreadProbe;
+use crate::linux::ptrace::{interrupt, request, seize, status_field};
 use crate::linux::tree::read_proc;
 use nix::errno::Errno;
 use nix::unistd::Pid;
@@ -29,6 +31,7 @@ const OPTIONS: i32 = libc::PTRACE_O_TRACESECCOMP
     | libc::PTRACE_O_EXITKILL;
 /// The first arguments of the harness as the observer of a program.
 const OBSERVER: [&[u8]; 2] = [b"helper", b"program-observer"];
+const COUNTER: &str = "takes its time from the counter of the processor, which cannot jump";
 const GET_SYSCALL_INFO: libc::c_uint = 0x420e;
 /// Result with which the kernel repeats a call, unless a signal handler runs. The program then gets EINTR.
 pub(super) const ERESTARTNOHAND: i64 = 514;
@@ -37,7 +40,7 @@ pub(super) struct Process {
     pub host: Name,
     pub memory: File,
     /// `None` until the process has started a program.
-    clocks: Option<(TargetProcess, ParameterWriter)>,
+    pub clocks: Option<(TargetProcess, ParameterWriter)>,
     pub timers: BTreeMap<Key, Timer>,
     /// Calls that a thread of the process must make for the pacer. The last one is next.
     pub injected_calls: Vec<InjectedCall>,
@@ -49,19 +52,41 @@ pub(super) struct Process {
     /// Whether the process is a server of Redis or Valkey.
     pub is_redis: bool,
     pub is_observer: bool,
-    /// Whether the process or an ancestor has given a socket a timeout.
-    pub has_socket_timeouts: bool,
+    pub heritage: Heritage,
     pub processor_time: i64,
     /// Whether the processor time has changed since all threads last slept.
     pub has_run: bool,
 }
 
+/// What a process keeps when it starts a program, and passes on to its children.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Heritage {
+    /// Whether the process or an ancestor has given a socket a timeout.
+    pub has_socket_timeouts: bool,
+    /// Whether the process has [`Filter::Files`].
+    pub has_file_filter: bool,
+    /// Whether the program or an ancestor has a filter of its own, which may forbid the calls of the pacer.
+    pub is_restricted: bool,
+}
+
+impl Process {
+    /// Lets the next call of the process install [`Filter::Files`]. Returns `false` if it has it, or is getting it.
+    pub fn request_file_filter(&mut self) -> bool {
+        let call = InjectedCall::Install(Filter::Files);
+        let is_missing = !self.heritage.has_file_filter && self.borrowed == 0 && !self.injected_calls.contains(&call);
+        self.injected_calls.extend(is_missing.then_some(call));
+        is_missing
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum InjectedCall {
-    InstallFilter,
+    Install(Filter),
     /// Without privileges, the filter needs this flag.
     ForbidNewPrivileges,
     Repeat(Key),
+    /// A call for the probe of the counter, which this very thread must make.
+    Probe(Call),
 }
 
 pub(super) struct Thread {
@@ -86,6 +111,7 @@ pub(super) struct Thread {
     /// `None` until the first wait, at which the thread has its name.
     pub keeps_house: Option<bool>,
     pub credit: Credit,
+    pub counter_probe: CounterProbe,
     pub socket_wait: Option<SocketWait>,
     /// How often the thread had run when `socket_wait` was read.
     pub runs: Option<u64>,
@@ -149,12 +175,6 @@ pub(super) struct Tracer {
     pub obstacle: Option<String>,
 }
 
-fn status_field(tid: i32, name: &str) -> Option<String> {
-    let status = read_proc(format!("/proc/{tid}/status")).ok()?;
-    let value = status.lines().find_map(|line| line.strip_prefix(name));
-    Some(value?.split_whitespace().next()?.to_string())
-}
-
 fn id_field(tid: i32, name: &str) -> Option<i32> {
     status_field(tid, name)?.parse().ok()
 }
@@ -172,11 +192,10 @@ impl Tracer {
         match order {
             Order::Adopt(_, pid) if status_field(pid, "TracerPid:") == Some(std::process::id().to_string()) => {}
             Order::Adopt(host, pid) => 'adoption: {
-                match request(libc::PTRACE_SEIZE, pid, 0, OPTIONS) {
-                    // A process that has just ended cannot be traced, and needs no clock.
-                    Err(_) if thread_is_dead(pid, pid) => break 'adoption,
-                    seized => seized.map_err(|e| refused(pid, e))?,
-                };
+                // A process that has just ended needs no clock.
+                if !seize(pid, OPTIONS)? {
+                    break 'adoption;
+                }
                 self.add_thread(pid, host);
                 if !self.processes.contains_key(&pid) {
                     // It has started another program meanwhile.
@@ -187,8 +206,11 @@ impl Tracer {
                     None if status_field(pid, "VmSize:").is_none() => break 'adoption,
                     known => known.ok_or("its memory cannot be opened")?,
                 };
-                process.injected_calls.push(InjectedCall::InstallFilter);
-                request(libc::PTRACE_INTERRUPT, pid, 0, 0).map_err(|e| refused(pid, e))?;
+                if self.line != TimeLine::default() {
+                    process.request_file_filter();
+                }
+                process.injected_calls.push(InjectedCall::Install(Filter::Time));
+                interrupt(pid);
                 self.await_injected_calls(pid)?;
             }
             Order::Skew(host, skew) => {
@@ -252,6 +274,7 @@ impl Tracer {
     pub fn follow(&mut self, line: TimeLine) {
         if std::mem::replace(&mut self.line, line) != line {
             self.past.add(line);
+            self.add_file_filters();
             self.write_clocks();
         }
     }
@@ -309,6 +332,7 @@ impl Tracer {
             is_stopped: false,
             keeps_house: None,
             credit: Credit::default(),
+            counter_probe: CounterProbe::default(),
             socket_wait: None,
             runs: None,
         };
@@ -342,10 +366,10 @@ impl Tracer {
             .threads
             .get(&creator)
             .and_then(|thread| self.processes.get(&thread.pid));
-        if parent.is_some_and(|parent| parent.has_socket_timeouts) {
-            self.processes
-                .entry(child)
-                .and_modify(|child| child.has_socket_timeouts = true);
+        if let (Some(inherited), Some(child)) = (parent.map(|parent| parent.heritage), self.processes.get_mut(&child)) {
+            child.heritage.has_socket_timeouts |= inherited.has_socket_timeouts;
+            child.heritage.has_file_filter |= inherited.has_file_filter;
+            child.heritage.is_restricted |= inherited.is_restricted;
         }
     }
 
@@ -369,7 +393,7 @@ impl Tracer {
                     deferred: Vec::new(),
                     is_redis: false,
                     is_observer: false,
-                    has_socket_timeouts: false,
+                    heritage: Heritage::default(),
                     processor_time: 0,
                     has_run: true,
                 };
@@ -390,7 +414,7 @@ impl Tracer {
             old.timers.retain(|key, _| key.0 != libc::SYS_timer_settime);
             new.timers = old.timers;
             new.injected_calls = old.injected_calls;
-            new.has_socket_timeouts = old.has_socket_timeouts;
+            new.heritage = old.heritage;
             let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             new.is_observer = line.split(|byte| *byte == 0).skip(1).take(2).eq(OBSERVER);
         }
@@ -402,10 +426,7 @@ impl Tracer {
                 .entry(pid)
                 .and_modify(|process| process.is_redis = !server.is_sentinel);
             if server.keeps_counter {
-                self.note_obstacle(
-                    pid,
-                    "takes its time from the counter of the processor, which cannot jump",
-                );
+                self.note_obstacle(pid, COUNTER);
             }
         }
         let program = std::fs::metadata(format!("/proc/{pid}/exe"));
@@ -428,7 +449,7 @@ impl Tracer {
         let signal = libc::WSTOPSIG(status);
         let event = status >> 16;
         let Some(thread) = self.threads.get_mut(&tid) else {
-            let _ = request(libc::PTRACE_CONT, tid, 0, 0);
+            let _ = request(libc::PTRACE_CONT, tid, 0);
             return;
         };
         let Thread { host, pid, .. } = *thread;
@@ -444,13 +465,23 @@ impl Tracer {
         // An error means that the thread was killed, which the next event reports.
         match event {
             _ if thread.is_stopped => {
-                let _ = request(libc::PTRACE_LISTEN, tid, 0, 0);
+                let _ = request(libc::PTRACE_LISTEN, tid, 0);
                 return;
             }
             libc::PTRACE_EVENT_SECCOMP if thread.inside.is_none() => _ = self.enter(tid, true),
             libc::PTRACE_EVENT_EXEC => self.restart(tid, host),
             libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK | libc::PTRACE_EVENT_CLONE => self.add_child(tid, host),
             libc::PTRACE_EVENT_STOP => thread.resumed = end_interruption(tid, socket_wait).or(thread.resumed),
+            0 if signal == libc::SIGSEGV
+                && thread.counter_probe.is_active()
+                && self
+                    .processes
+                    .get(&pid)
+                    .and_then(|own| counter::read_for(tid, &own.memory))
+                    .is_some() =>
+            {
+                self.note_obstacle(pid, COUNTER);
+            }
             0 if signal != libc::SIGTRAP | 0x80 => {
                 thread.note_signal(tid, signal, socket_wait);
                 delivered = signal;
@@ -476,6 +507,7 @@ impl Tracer {
                 || thread.own_mask.is_some()
                 || thread.open_file.is_some()
                 || thread.first_calls > 0
+                || thread.counter_probe.is_active()
                 || process.is_some_and(|process| !process.injected_calls.is_empty())
         });
         let how = if is_watched {
@@ -483,7 +515,7 @@ impl Tracer {
         } else {
             libc::PTRACE_CONT
         };
-        let _ = request(how, tid, 0, signal);
+        let _ = request(how, tid, signal);
     }
 }
 
