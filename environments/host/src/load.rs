@@ -6,7 +6,7 @@
 //! Caveats: Linux schedules the measuring thread ahead of busy threads, because it mostly sleeps. A busy process can
 //! therefore wait longer than the measured delay. [`MachineUsage`] ignores cgroup limits, but CPU throttling by a
 //! cgroup shows up as scheduling delay.
-use crate::linux::threads::spawn_named;
+use crate::linux::threads::{SpawnedThreads, spawn_named};
 use splitbrain_core::Nanos;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,6 +32,7 @@ impl SchedulingDelayMeter {
         let meter = SchedulingDelayMeter(Arc::default());
         let shared = Arc::downgrade(&meter.0);
         spawn_named("delay meter", move || {
+            SpawnedThreads::leave();
             let mut before = Instant::now();
             while let Some(meter) = shared.upgrade() {
                 let sleep = Nanos(meter.period.load(Ordering::Relaxed)).clamp(SLEEP[0], SLEEP[1]);

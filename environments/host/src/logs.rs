@@ -2,18 +2,17 @@
 //!
 //! **Problem.** A process can print secrets, or more output than the disk can store.
 //!
-//! **Mechanism.** Processes write to a pipe and never to the log file. One thread per log masks secrets and appends the
-//! output to the file. When the file reaches its limit, the middle of the file is replaced with a line that states the
-//! number of omitted bytes. The file therefore keeps the first output and the latest output.
+//! **Mechanism.** Processes write to a pipe and never to the log file. One thread for all logs masks secrets and
+//! appends the output to the file. When the file reaches its limit, the middle of the file is replaced with a line that
+//! states the number of omitted bytes. The file therefore keeps the first output and the latest output.
 //!
 //! The file `logs/HOST-PROCESS.timed` is a copy of the log with a timestamp on each line. A timestamp is the arrival
 //! time of the line, in seconds since the start of the history. Both files have the same size limit.
 //!
 //! Caveats: if the disk is full, output is dropped. If a program buffers its output, the timestamps are late.
-use crate::linux::threads::spawn_named;
+use crate::linux::pump::Pump;
 use anyhow::{Context, Result};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use splitbrain_core::deploy::OBSERVED_PROCESS;
 use splitbrain_core::environment::HostSettings;
 use splitbrain_core::point::{Point, RECORDED_LINE};
@@ -22,7 +21,7 @@ use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, PipeReader, Read, Seek, SeekFrom};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -60,6 +59,7 @@ pub struct Logs {
     dir: PathBuf,
     config: LogConfig,
     open: Mutex<BTreeMap<String, Log>>,
+    pump: Pump,
 }
 
 impl Logs {
@@ -71,6 +71,7 @@ impl Logs {
             dir,
             config,
             open: Mutex::default(),
+            pump: Pump::start("logs")?,
         })
     }
 
@@ -87,24 +88,20 @@ impl Logs {
     /// Returns the log of a process. After a restart, the process continues the same log.
     pub fn log_for_process(&self, host: Name, process: &str) -> Result<Log> {
         // The output of an observed program goes to the log of its observer, so its own log is usually empty.
-        let open = if process == OBSERVED_PROCESS {
-            Log::without_file
-        } else {
-            Log::create
-        };
-        self.get_or_open(&format!("{host}-{process}"), open)
+        self.get_or_open(&format!("{host}-{process}"), process != OBSERVED_PROCESS)
     }
 
     /// Returns the log with this name. Creates the log if it does not exist.
     pub fn get_or_create(&self, name: &str) -> Result<Log> {
-        self.get_or_open(name, Log::create)
+        self.get_or_open(name, true)
     }
 
-    fn get_or_open(&self, name: &str, create: fn(&Path, LogConfig) -> io::Result<Log>) -> Result<Log> {
+    /// Without `needs_file`, only the first output creates the file.
+    fn get_or_open(&self, name: &str, needs_file: bool) -> Result<Log> {
         let mut open = self.open.lock().expect("the mutex is not poisoned");
         if !open.contains_key(name) {
             let path = self.dir.join("logs").join(format!("{name}.log"));
-            let log = create(&path, self.config.clone());
+            let log = Log::open(&path, needs_file, self.config.clone(), &self.pump);
             open.insert(
                 name.to_string(),
                 log.with_context(|| format!("failed to open {}", path.display()))?,
@@ -136,14 +133,10 @@ pub struct Log {
 }
 
 impl Log {
-    /// Creates a log file and starts its thread. The thread ends after all handles and writers were dropped.
-    pub fn create(path: &Path, config: LogConfig) -> io::Result<Log> {
-        File::options().create(true).append(true).open(path)?;
-        Log::without_file(path, config)
-    }
-
-    /// Like [`Log::create`], but only the first output creates the file.
-    fn without_file(path: &Path, config: LogConfig) -> io::Result<Log> {
+    fn open(path: &Path, needs_file: bool, config: LogConfig, pump: &Pump) -> io::Result<Log> {
+        if needs_file {
+            File::options().create(true).append(true).open(path)?;
+        }
         let (reader, writer) = io::pipe()?;
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         let reader = Arc::new(reader);
@@ -160,10 +153,8 @@ impl Log {
             pipe: Arc::new(writer.into()),
             file: file.clone(),
         };
-        spawn_named("log", move || {
-            while file.lock().expect("the mutex is not poisoned").copy_from_pipe() {
-                let _ = poll(&mut [PollFd::new(reader.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE);
-            }
+        pump.watch(reader, move || {
+            file.lock().expect("the mutex is not poisoned").copy_from_pipe()
         })?;
         Ok(log)
     }
@@ -489,7 +480,10 @@ mod tests {
     #[test]
     fn a_watcher_receives_whole_lines() {
         let dir = tempfile::tempdir().unwrap();
-        let log = Log::create(&dir.path().join("log"), LogConfig::default()).unwrap();
+        let log = Logs::create(dir.path(), LogConfig::default())
+            .unwrap()
+            .get_or_create("log")
+            .unwrap();
         let (sender, lines) = std::sync::mpsc::channel();
         log.set_line_callback(move |line| sender.send(line.to_string()).unwrap());
         let long = "x".repeat(MAX_WATCHED_LINE);

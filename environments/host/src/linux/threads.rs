@@ -32,6 +32,12 @@ impl SpawnedThreads {
         self.members().iter().any(|(id, probe)| *id != own && probe.is_busy())
     }
 
+    /// Removes the calling thread from its set, because it passes no event on, or because others know when it works.
+    pub fn leave() {
+        let own = thread::current().id();
+        SpawnedThreads::own().members().retain(|(id, _)| *id != own);
+    }
+
     /// Runs `work` in the calling thread, as a member.
     pub fn include<T>(self, work: impl FnOnce() -> T) -> T {
         let own = thread::current().id();
