@@ -21,8 +21,8 @@
 //!   holds the watches of a host.
 //!
 //! The rules and the queue end with this process. TCP then repeats what was held.
-use crate::linux::threads::spawn_named;
-use crate::network::queue::{NetfilterQueue, PacketVerdict, QueueMessage};
+use crate::network::interceptor::{Interceptor, MAX_PACKETS, Running};
+use crate::network::queue::{NetfilterQueue, PacketVerdict};
 use crate::network::sockets::{self, TcpSocket};
 use crate::network::tap::{Segment, TapHandle};
 use nix::poll::{PollFd, PollFlags, poll};
@@ -33,19 +33,15 @@ use splitbrain_wire::Hold;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Longest time for which the healing waits for the answer to a late request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-const POLL_MILLIS: u8 = 10;
-/// Most packets that are held, and most that are read at once. TCP repeats those that are dropped.
-const MAX_PACKETS: usize = 1024;
 
 /// A running gate. Dropping this value ends it.
 pub struct Gate {
     pub queue_number: u16,
-    queue_reader: Arc<Mutex<QueueReader>>,
+    queue_reader: Running<QueueReader>,
 }
 
 /// The client and the server of a connection.
@@ -77,7 +73,6 @@ struct QueueReader {
     stage: Stage,
     /// The id of each held packet, and whether it has data.
     held: Vec<(u32, bool)>,
-    failure: Option<io::Error>,
 }
 
 impl Gate {
@@ -90,9 +85,8 @@ impl Gate {
     ) -> io::Result<Gate> {
         let queue = NetfilterQueue::open()?;
         let queue_number = queue.queue_number();
-        let readiness = queue.as_fd().try_clone_to_owned()?;
         tap.set_losing((interception == WriteFault::LostAnswer.into()).then_some(fault));
-        let queue_reader = Arc::new(Mutex::new(QueueReader {
+        let queue_reader = Running::start(QueueReader {
             fault,
             interception,
             peers,
@@ -100,21 +94,6 @@ impl Gate {
             queue,
             stage: Stage::Armed,
             held: Vec::new(),
-            failure: None,
-        }));
-        let weak = Arc::downgrade(&queue_reader);
-        spawn_named("gate", move || {
-            while let Some(queue_reader) = weak.upgrade() {
-                let Ok(mut queue_reader) = queue_reader.lock() else {
-                    return;
-                };
-                if let Err(error) = queue_reader.work() {
-                    queue_reader.failure = Some(error);
-                    return;
-                }
-                drop(queue_reader);
-                let _ = poll(&mut [PollFd::new(readiness.as_fd(), PollFlags::POLLIN)], POLL_MILLIS);
-            }
         })?;
         Ok(Gate {
             queue_number,
@@ -124,24 +103,17 @@ impl Gate {
 
     /// Returns the function that lets the relay hold a stream. The rules must exist by then.
     pub fn arming(&self) -> impl FnOnce() + use<> {
-        let queue_reader = self.queue_reader.clone();
-        move || drop(queue_reader.lock().map(|mut queue_reader| queue_reader.arm()))
-    }
-
-    fn queue_reader(&self) -> io::Result<MutexGuard<'_, QueueReader>> {
-        let queue_reader = self
-            .queue_reader
-            .lock()
-            .map_err(|_| io::Error::other("the reader of the queue has crashed"))?;
-        match &queue_reader.failure {
-            Some(error) => Err(io::Error::other(format!("the queue has failed: {error}"))),
-            None => Ok(queue_reader),
+        let weak = self.queue_reader.weak();
+        move || {
+            if let Some(own) = weak.upgrade() {
+                drop(own.lock().map(|mut own| own.arm()));
+            }
         }
     }
 
     /// Says what the gate has caught.
     pub fn verify(&self) -> io::Result<String> {
-        let queue_reader = self.queue_reader()?;
+        let queue_reader = self.queue_reader.lock()?;
         let is_of_step = matches!(queue_reader.interception.selector, RequestSelector::Step(_));
         let what = if is_of_step { "request" } else { "write" };
         Ok(match queue_reader.stage {
@@ -162,7 +134,7 @@ impl Gate {
 
     /// Drops the request that waits for a crash. The processes of the host must be killed next.
     pub fn crash(&self) -> io::Result<()> {
-        let mut queue_reader = self.queue_reader()?;
+        let mut queue_reader = self.queue_reader.lock()?;
         let Stage::AwaitsCrash(ends) = queue_reader.stage else {
             return Ok(());
         };
@@ -173,7 +145,7 @@ impl Gate {
     /// Delivers a held request, and then lets all packets pass. A further call passes the packets that still wait.
     /// `loses_answer` resets the connection of a held answer.
     pub fn open(&self, loses_answer: bool) -> io::Result<()> {
-        let mut queue_reader = self.queue_reader()?;
+        let mut queue_reader = self.queue_reader.lock()?;
         queue_reader.tap.set_losing(None);
         queue_reader.release_stream();
         match queue_reader.stage {
@@ -187,6 +159,72 @@ impl Gate {
         }
         queue_reader.enter(Stage::Open, &PacketVerdict::Accept)?;
         queue_reader.work()
+    }
+}
+
+impl Interceptor for QueueReader {
+    const POLL_MILLIS: u8 = 10;
+
+    fn queues(&mut self) -> &mut [NetfilterQueue] {
+        std::slice::from_mut(&mut self.queue)
+    }
+
+    fn route(&mut self, _: usize, id: u32, packet: &[u8]) -> io::Result<()> {
+        let segment = Segment::parse(packet);
+        let has_data = segment.is_some_and(|segment| !segment.payload.is_empty());
+        let closes = segment.is_some_and(|segment| segment.is_last() || segment.is_reset());
+        let opens = segment.is_some_and(|segment| segment.is_first());
+        if let Some(segment) = segment.filter(|segment| has_data && self.peers.contains(&segment.to.ip())) {
+            // The tap also gets the packets that are dropped. It would otherwise date their writes after the fault.
+            let wanted = (self.stage == Stage::Armed).then_some((self.fault, &self.interception));
+            if self.tap.offer(packet, wanted) {
+                self.spring((segment.from, segment.to));
+            }
+        }
+        let is_of_client = |ends: Ends| segment.is_some_and(|segment| (segment.from, segment.to) == ends);
+        let is_of_server = |ends: Ends| segment.is_some_and(|segment| (segment.to, segment.from) == ends);
+        let verdict = match self.stage {
+            Stage::HoldsRequest(ends) if is_of_client(ends) && (has_data || closes) => None,
+            // While an earlier answer lacks its acknowledgement, TCP would keep back the answer to the request.
+            Stage::HoldsRequest(ends) if is_of_client(ends) || (is_of_server(ends) && has_data) => {
+                Some(PacketVerdict::Accept)
+            }
+            Stage::DeliversRequest(ends) if is_of_client(ends) && closes => None,
+            Stage::DeliversRequest(ends) if is_of_client(ends) || is_of_server(ends) => Some(PacketVerdict::Accept),
+            Stage::HoldsRequest(_) | Stage::DeliversRequest(_) if self.interception.isolates => {
+                Some(PacketVerdict::Drop)
+            }
+            Stage::AwaitsAnswer(ends) | Stage::HoldsAnswer(ends) if is_of_server(ends) && (has_data || closes) => None,
+            Stage::AwaitsCrash(ends) if opens || (is_of_client(ends) && has_data) => None,
+            Stage::HasCrashed(ends) if opens || (is_of_client(ends) && has_data) => Some(PacketVerdict::Drop),
+            _ => Some(PacketVerdict::Accept),
+        };
+        if verdict.is_none() && self.held.len() < MAX_PACKETS {
+            self.held.push((id, has_data));
+            return Ok(());
+        }
+        self.queue.send_verdict(id, &verdict.unwrap_or(PacketVerdict::Drop))
+    }
+
+    fn settle(&mut self) -> io::Result<()> {
+        self.catch_watches();
+        if !matches!(self.stage, Stage::AwaitsAnswer(_) | Stage::AwaitsStream(_)) {
+            return Ok(());
+        }
+        let caught = self.tap.caught(self.fault);
+        if caught.is_accepted {
+            match (self.stage, &self.interception.selector) {
+                (Stage::AwaitsStream(server), _) => self.stage = Stage::HoldsStream(server),
+                (Stage::AwaitsAnswer(ends), RequestSelector::Step(_)) => self.stage = Stage::HoldsAnswer(ends),
+                (Stage::AwaitsAnswer(ends), _) => self.lose_answer(ends)?,
+                _ => {}
+            }
+            self.tap.announce(self.fault);
+        } else if caught.open == 0 {
+            self.enter(Stage::Armed, &PacketVerdict::Accept)?;
+            self.arm();
+        }
+        Ok(())
     }
 }
 
@@ -226,35 +264,6 @@ impl QueueReader {
         }
     }
 
-    fn work(&mut self) -> io::Result<()> {
-        for _ in 0..MAX_PACKETS {
-            let (id, packet) = match self.queue.next()? {
-                Some(QueueMessage::Packet(id, packet)) => (id, packet.to_vec()),
-                Some(_) => continue,
-                None => break,
-            };
-            self.route(id, &packet)?;
-        }
-        self.catch_watches();
-        if !matches!(self.stage, Stage::AwaitsAnswer(_) | Stage::AwaitsStream(_)) {
-            return Ok(());
-        }
-        let caught = self.tap.caught(self.fault);
-        if caught.is_accepted {
-            match (self.stage, &self.interception.selector) {
-                (Stage::AwaitsStream(server), _) => self.stage = Stage::HoldsStream(server),
-                (Stage::AwaitsAnswer(ends), RequestSelector::Step(_)) => self.stage = Stage::HoldsAnswer(ends),
-                (Stage::AwaitsAnswer(ends), _) => self.lose_answer(ends)?,
-                _ => {}
-            }
-            self.tap.announce(self.fault);
-        } else if caught.open == 0 {
-            self.enter(Stage::Armed, &PacketVerdict::Accept)?;
-            self.arm();
-        }
-        Ok(())
-    }
-
     fn spring(&mut self, ends: Ends) {
         let is_of_stream = self.hold().is_some() && self.tap.holder() == Some((ends.0.port(), ends.1));
         if !is_of_stream {
@@ -270,43 +279,6 @@ impl QueueReader {
         if !self.interception.disturbance.is_of_answer() {
             self.tap.announce(self.fault);
         }
-    }
-
-    fn route(&mut self, id: u32, packet: &[u8]) -> io::Result<()> {
-        let segment = Segment::parse(packet);
-        let has_data = segment.is_some_and(|segment| !segment.payload.is_empty());
-        let closes = segment.is_some_and(|segment| segment.is_last() || segment.is_reset());
-        let opens = segment.is_some_and(|segment| segment.is_first());
-        if let Some(segment) = segment.filter(|segment| has_data && self.peers.contains(&segment.to.ip())) {
-            // The tap also gets the packets that are dropped. It would otherwise date their writes after the fault.
-            let wanted = (self.stage == Stage::Armed).then_some((self.fault, &self.interception));
-            if self.tap.offer(packet, wanted) {
-                self.spring((segment.from, segment.to));
-            }
-        }
-        let is_of_client = |ends: Ends| segment.is_some_and(|segment| (segment.from, segment.to) == ends);
-        let is_of_server = |ends: Ends| segment.is_some_and(|segment| (segment.to, segment.from) == ends);
-        let verdict = match self.stage {
-            Stage::HoldsRequest(ends) if is_of_client(ends) && (has_data || closes) => None,
-            // While an earlier answer lacks its acknowledgement, TCP would keep back the answer to the request.
-            Stage::HoldsRequest(ends) if is_of_client(ends) || (is_of_server(ends) && has_data) => {
-                Some(PacketVerdict::Accept)
-            }
-            Stage::DeliversRequest(ends) if is_of_client(ends) && closes => None,
-            Stage::DeliversRequest(ends) if is_of_client(ends) || is_of_server(ends) => Some(PacketVerdict::Accept),
-            Stage::HoldsRequest(_) | Stage::DeliversRequest(_) if self.interception.isolates => {
-                Some(PacketVerdict::Drop)
-            }
-            Stage::AwaitsAnswer(ends) | Stage::HoldsAnswer(ends) if is_of_server(ends) && (has_data || closes) => None,
-            Stage::AwaitsCrash(ends) if opens || (is_of_client(ends) && has_data) => None,
-            Stage::HasCrashed(ends) if opens || (is_of_client(ends) && has_data) => Some(PacketVerdict::Drop),
-            _ => Some(PacketVerdict::Accept),
-        };
-        if verdict.is_none() && self.held.len() < MAX_PACKETS {
-            self.held.push((id, has_data));
-            return Ok(());
-        }
-        self.queue.send_verdict(id, &verdict.unwrap_or(PacketVerdict::Drop))
     }
 
     /// Begins a stage, and gives all held packets this verdict.
@@ -326,7 +298,10 @@ impl QueueReader {
         // The outcome of a step in a transaction comes only with the commit.
         let awaits_answer = self.interception.isolates || !self.held.is_empty();
         while awaits_answer && self.tap.caught(self.fault).open > 0 && Instant::now() < deadline {
-            let _ = poll(&mut [PollFd::new(self.queue.as_fd(), PollFlags::POLLIN)], POLL_MILLIS);
+            let _ = poll(
+                &mut [PollFd::new(self.queue.as_fd(), PollFlags::POLLIN)],
+                Self::POLL_MILLIS,
+            );
             self.work()?;
         }
         Ok(())

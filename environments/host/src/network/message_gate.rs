@@ -4,22 +4,15 @@
 //! datagram, or a TCP segment with data that is not repeated. Those of both directions are counted together.
 //!
 //! Caveat: a broadcast or a multicast counts only when it arrives from the peer.
-use crate::linux::threads::spawn_named;
-use crate::network::queue::{NetfilterQueue, PacketVerdict, QueueMessage};
+use crate::network::interceptor::{Interceptor, MAX_PACKETS, Running};
+use crate::network::queue::{NetfilterQueue, PacketVerdict};
 use crate::network::sockets::{self, TcpSocket};
 use crate::network::tap::Segment;
-use nix::poll::{PollFd, PollFlags, poll};
 use splitbrain_core::Proof;
 use splitbrain_core::messages::{MessageFate, MessageFault};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex, MutexGuard};
-
-const POLL_MILLIS: u8 = 10;
-/// Most packets that are held, and most that are read at once.
-const MAX_PACKETS: usize = 1024;
 
 /// The sender and the receiver of a segment.
 type Flow = (SocketAddr, SocketAddr);
@@ -27,7 +20,7 @@ type Flow = (SocketAddr, SocketAddr);
 /// A running gate. Dropping this value ends it.
 pub struct MessageGate {
     pub queue_number: u16,
-    queue_reader: Arc<Mutex<QueueReader>>,
+    queue_reader: Running<QueueReader>,
 }
 
 #[derive(Clone, Copy)]
@@ -49,7 +42,6 @@ struct QueueReader {
     caught: Option<Packet>,
     is_open: bool,
     held: Vec<u32>,
-    failure: Option<io::Error>,
 }
 
 impl MessageGate {
@@ -57,8 +49,7 @@ impl MessageGate {
     pub fn start(wanted: MessageFault, peer: IpAddr) -> io::Result<MessageGate> {
         let queue = NetfilterQueue::open()?;
         let queue_number = queue.queue_number();
-        let readiness = queue.as_fd().try_clone_to_owned()?;
-        let queue_reader = Arc::new(Mutex::new(QueueReader {
+        let queue_reader = Running::start(QueueReader {
             wanted,
             peer,
             queue,
@@ -67,21 +58,6 @@ impl MessageGate {
             caught: None,
             is_open: false,
             held: Vec::new(),
-            failure: None,
-        }));
-        let weak = Arc::downgrade(&queue_reader);
-        spawn_named("gate", move || {
-            while let Some(queue_reader) = weak.upgrade() {
-                let Ok(mut queue_reader) = queue_reader.lock() else {
-                    return;
-                };
-                if let Err(error) = queue_reader.work() {
-                    queue_reader.failure = Some(error);
-                    return;
-                }
-                drop(queue_reader);
-                let _ = poll(&mut [PollFd::new(readiness.as_fd(), PollFlags::POLLIN)], POLL_MILLIS);
-            }
         })?;
         Ok(MessageGate {
             queue_number,
@@ -89,18 +65,9 @@ impl MessageGate {
         })
     }
 
-    fn queue_reader(&self) -> io::Result<MutexGuard<'_, QueueReader>> {
-        let crashed = |_| io::Error::other("the reader of the queue has crashed");
-        let queue_reader = self.queue_reader.lock().map_err(crashed)?;
-        match &queue_reader.failure {
-            Some(error) => Err(io::Error::other(format!("the queue has failed: {error}"))),
-            None => Ok(queue_reader),
-        }
-    }
-
     /// Says what the gate has caught.
     pub fn verify(&self) -> io::Result<String> {
-        let queue_reader = self.queue_reader()?;
+        let queue_reader = self.queue_reader.lock()?;
         Ok(queue_reader.caught.map_or(Proof::NO_STEP.to_string(), |packet| {
             let kind = packet.flow.map_or("datagram", |_| "segment");
             let direction = if packet.is_incoming { "from" } else { "to" };
@@ -111,26 +78,26 @@ impl MessageGate {
 
     /// Delivers what is held, and then lets all packets pass. A further call passes the packets that still wait.
     pub fn open(&self) -> io::Result<()> {
-        let mut queue_reader = self.queue_reader()?;
+        let mut queue_reader = self.queue_reader.lock()?;
         queue_reader.release()?;
         queue_reader.work()
     }
 }
 
-impl QueueReader {
-    fn work(&mut self) -> io::Result<()> {
-        for _ in 0..MAX_PACKETS {
-            let (id, bytes) = match self.queue.next()? {
-                Some(QueueMessage::Packet(id, bytes)) => (id, bytes.to_vec()),
-                Some(_) => continue,
-                None => break,
-            };
-            let packet = self.read(&bytes);
-            self.route(id, packet)?;
-        }
-        Ok(())
+impl Interceptor for QueueReader {
+    const POLL_MILLIS: u8 = 10;
+
+    fn queues(&mut self) -> &mut [NetfilterQueue] {
+        std::slice::from_mut(&mut self.queue)
     }
 
+    fn route(&mut self, _: usize, id: u32, bytes: &[u8]) -> io::Result<()> {
+        let packet = self.read(bytes);
+        self.decide(id, packet)
+    }
+}
+
+impl QueueReader {
     fn read(&mut self, bytes: &[u8]) -> Packet {
         let Some(segment) = Segment::parse(bytes) else {
             let is_incoming = match self.peer {
@@ -158,7 +125,7 @@ impl QueueReader {
         }
     }
 
-    fn route(&mut self, id: u32, packet: Packet) -> io::Result<()> {
+    fn decide(&mut self, id: u32, packet: Packet) -> io::Result<()> {
         self.messages = self.messages.saturating_add(packet.is_message.into());
         let is_wanted = !self.is_open && self.caught.is_none() && self.messages == self.wanted.number.get();
         self.caught = self.caught.or(is_wanted.then_some(packet));

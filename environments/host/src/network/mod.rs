@@ -26,6 +26,7 @@ mod egress;
 pub(crate) mod flight;
 pub mod flows;
 mod gate;
+mod interceptor;
 pub mod link_shaper;
 mod marks;
 mod message_gate;

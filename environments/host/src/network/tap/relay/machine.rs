@@ -2,27 +2,23 @@
 use super::messages::{Order, RelayReport, Settings};
 use super::router::{Router, Target, Task};
 use crate::linux::threads::spawn_named;
+use crate::network::interceptor::{Interceptor, Running};
 use crate::network::nftables::{self, Diversions, Rule, TCP};
-use crate::network::queue::{NetfilterQueue, PacketVerdict, QueueMessage};
+use crate::network::queue::{NetfilterQueue, PacketVerdict};
 use crate::network::requests::OWN_MARK;
 use crate::network::sockets::Connections;
 use crate::network::tap::segment::Segment;
 use crate::network::tls::{Keys, Profile};
-use nix::poll::{PollFd, PollFlags, poll};
 use socket2::{Domain, Protocol, Socket, Type};
 use splitbrain_wire::Direction::{ToClient, ToServer};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::fd::AsFd;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 /// Mark of the packets that the relay adds. Its rules leave them alone.
 const ADDED_MARK: u32 = 0x5c;
-/// Most packets that are read from a queue at once.
-const BATCH: usize = 256;
-const POLL_MILLIS: u8 = 200;
 /// Times after which a probe takes its server for cut off, or for paused.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,7 +35,7 @@ pub(super) struct Machine {
     _rules: Diversions,
 }
 
-pub(super) fn lock(machine: &Mutex<Machine>) -> MutexGuard<'_, Machine> {
+fn lock(machine: &Mutex<Machine>) -> MutexGuard<'_, Machine> {
     machine.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -86,20 +82,11 @@ impl Machine {
     }
 
     /// Starts the threads. They end when the result is dropped.
-    pub fn start(mut self) -> io::Result<Arc<Mutex<Machine>>> {
-        let readiness = [0, 1].map(|side| self.queues[side].as_fd().try_clone_to_owned());
-        let readiness = readiness.into_iter().collect::<io::Result<Vec<_>>>()?;
+    pub fn start(mut self) -> io::Result<Running<Machine>> {
         let wanted = self.probes.1.take();
-        let machine = Arc::new(Mutex::new(self));
-        let weak = Arc::downgrade(&machine);
-        spawn_named("relay", move || {
-            while weak.upgrade().map(|machine| lock(&machine).work()).is_some() {
-                let mut fds = [0, 1].map(|side| PollFd::new(readiness[side].as_fd(), PollFlags::POLLIN));
-                let _ = poll(&mut fds, POLL_MILLIS);
-            }
-        })?;
+        let machine = Running::start(self)?;
         // A thread that gives an order may be in another network namespace, so this one starts the probes.
-        let weak = Arc::downgrade(&machine);
+        let weak = machine.weak();
         spawn_named("relay probes", move || {
             for target in wanted.into_iter().flatten() {
                 let weak = weak.clone();
@@ -109,37 +96,13 @@ impl Machine {
         Ok(machine)
     }
 
-    pub fn execute(&mut self, order: Order) -> RelayReport {
-        self.work();
+    pub fn execute(&mut self, order: Order) -> io::Result<RelayReport> {
+        self.work()?;
         if let Order::Hold(hold) = order {
             self.router.set_hold(hold);
             self.carry_out();
         }
-        self.router.take_report()
-    }
-
-    fn work(&mut self) {
-        for direction in [ToServer, ToClient] {
-            for _ in 0..BATCH {
-                let (id, packet) = match self.queues[direction as usize].next() {
-                    Ok(Some(QueueMessage::Packet(id, packet))) => (id, packet),
-                    Ok(Some(_)) => continue,
-                    Ok(None) | Err(_) => break,
-                };
-                match Segment::parse(packet) {
-                    None => self.router.tasks.push(Task::Accept(direction, id)),
-                    Some(segment) => {
-                        let peer = segment.to.ip();
-                        let opens = direction == ToServer && segment.is_first() && segment.acknowledged.is_none();
-                        if opens && (self.peers.contains(&peer) || (self.peers.is_empty() && is_neighbour(peer))) {
-                            self.router.open(&segment);
-                        }
-                        self.router.pass(direction, id, &segment);
-                    }
-                }
-                self.carry_out();
-            }
-        }
+        Ok(self.router.take_report())
     }
 
     /// A failure is the loss of a packet, which TCP repairs.
@@ -171,6 +134,31 @@ impl Machine {
     }
 }
 
+impl Interceptor for Machine {
+    const POLL_MILLIS: u8 = 200;
+
+    fn queues(&mut self) -> &mut [NetfilterQueue] {
+        &mut self.queues
+    }
+
+    fn route(&mut self, queue: usize, id: u32, packet: &[u8]) -> io::Result<()> {
+        let direction = [ToServer, ToClient][queue];
+        match Segment::parse(packet) {
+            None => self.router.tasks.push(Task::Accept(direction, id)),
+            Some(segment) => {
+                let peer = segment.to.ip();
+                let opens = direction == ToServer && segment.is_first() && segment.acknowledged.is_none();
+                if opens && (self.peers.contains(&peer) || (self.peers.is_empty() && is_neighbour(peer))) {
+                    self.router.open(&segment);
+                }
+                self.router.pass(direction, id, &segment);
+            }
+        }
+        self.carry_out();
+        Ok(())
+    }
+}
+
 /// An attached program lives on, and must not wait on connections whose two ends disagree.
 impl Drop for Machine {
     fn drop(&mut self) {
@@ -180,7 +168,7 @@ impl Drop for Machine {
                 let _ = self.sockets.destroy(&socket);
             }
         }
-        self.work();
+        let _ = self.work();
     }
 }
 

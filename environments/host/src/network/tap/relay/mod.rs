@@ -31,12 +31,12 @@ pub use messages::Settings;
 pub(super) use messages::{Order, RelayReport, StreamEvent};
 
 use super::backlog::READY;
-use machine::{Machine, lock};
+use crate::network::interceptor::Running;
+use machine::Machine;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{self, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::sync::{Arc, Mutex};
 
 /// Subcommand of the agent that calls [`serve`].
 pub const WORD: &str = "relay";
@@ -46,7 +46,7 @@ const SOCKET: &str = "/run/splitbrain-relay";
 pub(super) struct Relay(Place);
 
 enum Place {
-    Here(Arc<Mutex<Machine>>),
+    Here(Running<Machine>),
     Sidecar(UnixStream),
 }
 
@@ -74,15 +74,14 @@ impl Relay {
 
     /// The report covers all packets that have reached the relay before the call.
     pub fn ask(&self, order: Order) -> RelayReport {
-        match &self.0 {
-            Place::Here(machine) => lock(machine).execute(order),
-            Place::Sidecar(stream) => send(stream, &order)
-                .and_then(|()| receive(stream))
-                .unwrap_or(RelayReport {
-                    lost: 1,
-                    ..RelayReport::default()
-                }),
-        }
+        let report = match &self.0 {
+            Place::Here(machine) => machine.lock().and_then(|mut machine| machine.execute(order)),
+            Place::Sidecar(stream) => send(stream, &order).and_then(|()| receive(stream)),
+        };
+        report.unwrap_or(RelayReport {
+            lost: 1,
+            ..RelayReport::default()
+        })
     }
 }
 
@@ -98,7 +97,7 @@ pub fn serve() -> io::Result<()> {
     for tap in taps.incoming() {
         let tap = tap?;
         while let Ok(order) = receive(&tap) {
-            let relay_report = lock(&machine).execute(order);
+            let relay_report = machine.lock()?.execute(order)?;
             let _ = send(&tap, &relay_report);
         }
     }
