@@ -5,12 +5,12 @@
 mod pacing;
 
 use crate::backend::PREFLIGHT_INCARNATION;
+use crate::clock::pace::{PaceOrder, PaceReport};
 use crate::clock::{ClockFaults, HostClockUndo};
 use crate::disk::Disks;
 use crate::impairments::{CommandUndo, ImpairedHost, Injection};
 use crate::network::stand_in;
-use crate::network::tap;
-use crate::network::tap::FindingSink;
+use crate::network::tap::{self, FindingSink};
 use crate::processes::{self, ProcessLookup, ProcessTable, SpawnSpec};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
@@ -65,20 +65,46 @@ pub enum HostCommand {
     Verify(Action),
 }
 
-impl HostCommand {
-    /// Returns the command that ends an impairment.
-    pub fn repair(fault: u32, impairment: &Impairment) -> HostCommand {
-        let loses_answer = matches!(impairment, Impairment::Step(step) if step.disturbance == Disturbance::NoAnswer);
-        HostCommand::Repair(fault, loses_answer)
-    }
+/// What a run needs of its hosts besides faults.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Service {
+    /// Send an order to the pacer.
+    Pace(PaceOrder),
+    /// Start the tap, which lasts until [`Executor::shut_down`].
+    Tap(tap::Settings),
+    /// Start the stand-in, which lasts as long as this process. A tap must start first.
+    StandIn(stand_in::Settings),
+}
 
-    /// Returns the command that injects an impairment on a host of `layout`.
-    pub fn impair(fault: u32, impairment: &Impairment, layout: &ClusterLayout) -> HostCommand {
-        let addresses = layout.host_locations.iter().map(|(name, place)| (*name, place.ip));
-        HostCommand::Impair {
-            fault,
-            impairment: Box::new(impairment.clone()),
-            addresses: addresses.collect(),
+impl HostCommand {
+    /// Returns the command for the hosts of `action`. A clock fault changes the clocks of their processes.
+    ///
+    /// # Panics
+    /// Panics if the action is on links, or if it is one that the live world executes.
+    pub fn of(action: &Action, layout: &ClusterLayout) -> HostCommand {
+        match action {
+            Action::Kill { unsynced, .. } => HostCommand::Kill(*unsynced),
+            Action::Fence { .. } => HostCommand::Kill(Default::default()),
+            Action::Disk { disk, .. } => HostCommand::Disk(*disk),
+            Action::Pause { .. } => HostCommand::Pause,
+            Action::Resume { .. } => HostCommand::Resume,
+            Action::Signal { process, signal, .. } => HostCommand::Signal(*process, *signal),
+            Action::Clock { skew, .. } => HostCommand::Clock(*skew, ClockFaultScope::Process),
+            Action::Impair { fault, impairment, .. } => {
+                let addresses = layout.host_locations.iter().map(|(name, place)| (*name, place.ip));
+                HostCommand::Impair {
+                    fault: *fault,
+                    impairment: Box::new((**impairment).clone()),
+                    addresses: addresses.collect(),
+                }
+            }
+            Action::Repair { fault, impairment, .. } => {
+                let loses_answer =
+                    matches!(&**impairment, Impairment::Step(step) if step.disturbance == Disturbance::NoAnswer);
+                HostCommand::Repair(*fault, loses_answer)
+            }
+            Action::Verify { injection } => HostCommand::Verify((**injection).clone()),
+            other => unreachable!("no host executes {other:?}"),
         }
     }
 }
@@ -137,18 +163,15 @@ impl Executor {
         self.impaired(host).0.set_further_addresses(owners.collect())
     }
 
-    /// Starts the tap of `host`, which lasts until [`Executor::shut_down`].
-    pub fn start_tap(&mut self, host: Name, settings: &tap::Settings, sink: FindingSink) -> Result<(), String> {
-        let (impaired, table) = self.impaired(host);
-        impaired.start_tap(table, settings, sink).map_err(|e| e.to_string())
-    }
-
-    /// Starts the stand-in of `host`, which lasts as long as this process. A tap must start first.
-    pub fn start_stand_in(&mut self, host: Name, settings: stand_in::Settings) -> Result<(), String> {
-        self.impaired(host)
-            .0
-            .start_stand_in(settings)
-            .map_err(|e| e.to_string())
+    /// Carries out a service. `hosts` are all hosts for the pacer, and otherwise one. A tap keeps `sink`.
+    pub fn serve(&mut self, hosts: &[Name], service: Service, sink: FindingSink) -> Result<Option<PaceReport>, String> {
+        let (impaired, table) = self.impaired(*hosts.first().ok_or("the service has no host")?);
+        let started = match service {
+            Service::Pace(order) => return self.pace(hosts, order).map(Some),
+            Service::Tap(settings) => impaired.start_tap(table, &settings, sink),
+            Service::StandIn(settings) => impaired.start_stand_in(settings),
+        };
+        started.map(|()| None).map_err(|error| error.to_string())
     }
 
     fn impaired(&mut self, host: Name) -> (&mut ImpairedHost, &mut ProcessTable) {

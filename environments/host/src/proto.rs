@@ -1,4 +1,5 @@
-//! Protocol between the runner and the agent of a remote host.
+//! Protocol between the runner and the agent of a remote host. The sandbox of `local` has the same frames, services
+//! and answers, but passes descriptors in place of streams.
 //!
 //! The runner and the agent exchange frames over one connection. A frame consists of a length (4 bytes, little-endian),
 //! a kind (1 byte) and a body. The length includes the kind and the body. The body is either a JSON message or a chunk
@@ -13,8 +14,11 @@
 //! **Heartbeats.** The runner sends a heartbeat at least every second, and the agent answers each heartbeat. If the
 //! agent receives no message within [`RunnerHello::heartbeat_timeout`], the agent heals its host. If the runner
 //! receives no message for some time, it reports the host as lost.
-use crate::executor::HostCommand;
+use crate::clock::pace::PaceReport;
+use crate::executor::{HostCommand, Service};
 use crate::isolation::ProcessIsolation;
+use crate::network::tap::Finding;
+use crate::processes::UnexpectedExit;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::FaultBypass;
@@ -40,15 +44,6 @@ pub const MAX_FRAME_BODY_BYTES: usize = 16 << 20;
 /// Maximum number of stream bytes in one frame.
 pub const MAX_DATA_BYTES: usize = 64 * 1024;
 
-/// Stream whose chunks are each a [`MachineNotice`] as JSON. It has no flow control.
-pub const NOTICE_STREAM: u32 = 0;
-/// Stream whose chunks are each an order for the pacer, or its answer, as JSON. It has no flow control.
-pub const PACE_STREAM: u32 = u32::MAX;
-/// Stream whose chunks are JSON: to the agent the id of a command with the patterns of a tap, and from the agent each
-/// finding of this tap. It has no flow control, because a tap limits its findings.
-pub const TAP_STREAM: u32 = u32::MAX - 1;
-/// Stream to the agent whose chunk is JSON: the id of a command, and the settings of the stand-in.
-pub const STAND_IN_STREAM: u32 = u32::MAX - 2;
 /// File beside the working directories with the addresses and the names of all hosts, as in `/etc/hosts`.
 pub const NAMES_FILE: &str = ".names";
 
@@ -187,17 +182,11 @@ pub enum FromHost {
         bytes: u32,
     },
     /// A process has exited unexpectedly.
-    Exited {
-        /// Name of the process.
-        process: String,
-        /// Incarnation of the host: 1 after the first start of its processes, 2 after the first restart.
-        incarnation: u32,
-        /// Description of the exit, for example `exit status 1` or `signal 11 (SIGSEGV)`.
-        how: String,
-        /// Whether the process has exited with the status 0.
-        #[serde(default)]
-        is_success: bool,
-    },
+    Exited(UnexpectedExit),
+    /// The tap of this host has a finding. There is no flow control, because a tap limits its findings.
+    Found(Name, Box<Finding>),
+    /// The name or the addresses of the machine.
+    Notice(MachineNotice),
 }
 
 /// Commands to the agent of a host. All commands except [`AgentCommand::WriteFilePart`] are idempotent.
@@ -211,6 +200,8 @@ pub enum AgentCommand {
     Spawn(SpawnRequest),
     /// Carry out a process, clock or disk action.
     Host(HostCommand),
+    /// Ask for a service.
+    Serve(Service),
     /// Drop packets from these hosts.
     Block(Vec<Name>),
     /// Accept packets from these hosts again.
@@ -310,6 +301,17 @@ pub struct Reply {
     /// Number of corrupted packets that the host has received since boot. Used only in the answer to
     /// [`AgentCommand::ReportProbes`].
     pub damaged_packets: u64,
+    /// The answer to [`Service::Pace`].
+    pub pace: Option<PaceReport>,
+}
+
+impl From<Option<PaceReport>> for Reply {
+    fn from(pace: Option<PaceReport>) -> Reply {
+        Reply {
+            pace,
+            ..Reply::default()
+        }
+    }
 }
 
 impl From<Vec<Proof>> for Reply {

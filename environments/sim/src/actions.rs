@@ -5,12 +5,15 @@
 use crate::clock::HostClocks;
 use crate::host::{ProcessState, Write};
 use crate::net::PacketOutcome;
-use crate::shape_check::{self, MIN_PROBES};
+use crate::shape_check;
 use crate::world::SimWorld;
 use rand::RngExt;
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::{Action, FaultBypass, FaultKind, HostRole, Link, LinkSet, Name, Proof, Skew, TrafficShape};
 use std::borrow::Cow;
+
+/// Most probes that look for an open link.
+const OPENING_PROBES: u32 = 64;
 
 impl SimWorld {
     /// Executes an action and reports its result. For a power cut, the result is reported after all selected hosts have
@@ -250,7 +253,7 @@ impl SimWorld {
 
     fn unblock(&mut self, link: Link) -> Result<String, String> {
         self.net.set_blocked(link, false);
-        for _ in 0..MIN_PROBES {
+        for _ in 0..OPENING_PROBES {
             match self.net.probe(link, self.now) {
                 PacketOutcome::Blocked => return Err("a probe was dropped".to_string()),
                 // The proof is not listed, so it needs no text.
@@ -259,7 +262,9 @@ impl SimWorld {
                 PacketOutcome::Lost => {}
             }
         }
-        Ok(format!("open, but its shape loses {MIN_PROBES} of {MIN_PROBES} probes"))
+        Ok(format!(
+            "open, but its shape loses {OPENING_PROBES} of {OPENING_PROBES} probes"
+        ))
     }
 
     /// Sets and verifies the packet fault (delay, loss and others) of one link. An action gives all its links the same
@@ -275,7 +280,7 @@ impl SimWorld {
             return Ok("shape read back".into());
         }
         *is_probed = !self.net.is_blocked(link);
-        shape_check::verify(&mut self.net, link, self.now).map(Cow::from)
+        shape_check::verify(&mut self.net, link).map(Cow::from)
     }
 }
 

@@ -75,6 +75,18 @@ impl LinkTable {
     }
 }
 
+/// A link without latency, whose packets change nothing in the run.
+pub(crate) struct LinkCopy<'a>(LinkState, &'a mut Rng);
+
+impl LinkCopy<'_> {
+    /// Also returns when the limited bandwidth has let the packet go, or `None` if the link has no room for it.
+    pub(crate) fn send(&mut self, bytes: usize, now: Nanos) -> (PacketOutcome, Option<Nanos>) {
+        let has_room = self.0.idle_at - now <= MAX_BACKLOG;
+        let outcome = send(&mut self.0, Nanos::ZERO, bytes, now, self.1);
+        (outcome, has_room.then_some(self.0.idle_at.max(now)))
+    }
+}
+
 pub(crate) struct Net {
     latency: Nanos,
     links: LinkTable,
@@ -127,18 +139,11 @@ impl Net {
         send(state, self.latency, 0, now, &mut self.probes)
     }
 
-    /// Sends several test packets at once. `probes` is their count, and `bytes` is the size of each packet. Returns
-    /// whether and when each packet arrives. The state of the link does not change.
-    pub(crate) fn burst(&mut self, link: Link, bytes: usize, probes: u32, now: Nanos) -> Vec<PacketOutcome> {
+    /// Returns an idle copy of a link, for test packets.
+    pub(crate) fn copy_link(&mut self, link: Link) -> LinkCopy<'_> {
         let mut state = *self.links.find(link);
         state.idle_at = Nanos::ZERO;
-        let probe = |_| send(&mut state, self.latency, bytes, now, &mut self.probes);
-        (0..probes).map(probe).collect()
-    }
-
-    /// Returns the mean latency of a link without faults.
-    pub(crate) fn latency(&self) -> Nanos {
-        self.latency
+        LinkCopy(state, &mut self.probes)
     }
 
     /// Returns the delay, loss and other packet faults that are currently set on `link`.

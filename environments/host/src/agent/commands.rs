@@ -12,18 +12,13 @@ use super::streams::{MessageSender, Streams};
 use super::units::Units;
 use super::{heal, names, notices};
 use crate::clock::ClockFaults;
-use crate::clock::pace::PaceOrder;
 use crate::executor::{Executor, HostCommand};
 use crate::isolation::ProcessIsolation;
 use crate::network::NetworkFaults;
 use crate::network::confinement::confine;
-use crate::network::stand_in;
 use crate::processes::tree::ProcStat;
 use crate::processes::{self, ProcessLookup};
-use crate::proto::{
-    AgentCommand, AgentHello, FromHost, PACE_STREAM, Reply, RunnerHello, SpawnRequest, TAP_STREAM, UnitSettings,
-    VERSION,
-};
+use crate::proto::{AgentCommand, AgentHello, FromHost, Reply, RunnerHello, SpawnRequest, UnitSettings, VERSION};
 use crate::stderr_note;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -44,13 +39,8 @@ use std::time::Duration;
 /// How often the agent applies an active clock fault to newly started processes, in milliseconds.
 pub(super) const CLOCK_UPDATE: u8 = 15;
 
-pub(super) enum Request {
-    Command(u64, Box<AgentCommand>),
-    Pace(PaceOrder),
-    StandIn(u64, stand_in::Settings),
-    /// The id of the command, and the patterns of the tap.
-    Tap(u64, crate::network::tap::Settings),
-}
+/// A command, and the id that its answer gets.
+pub(super) type Request = (u64, AgentCommand);
 
 pub(super) struct Worker {
     host: Name,
@@ -161,31 +151,7 @@ impl Worker {
         self.executor.process_table.reap(&[]).map_err(io::Error::other)?;
         self.update_clocks();
         self.report_exits();
-        while let Ok(request) = requests.try_recv() {
-            let (id, command) = match request {
-                Request::Command(id, command) => (id, *command),
-                Request::Tap(id, settings) => {
-                    let out = self.out.clone();
-                    let send = move |finding| out.data(TAP_STREAM, serde_json::json!(finding).to_string().as_bytes());
-                    let started = self.executor.start_tap(self.host, &settings, Arc::new(send));
-                    let result = started.map(|()| Reply::default());
-                    self.out.send(&FromHost::Done { id, result });
-                    continue;
-                }
-                Request::StandIn(id, settings) => {
-                    let result = self
-                        .executor
-                        .start_stand_in(self.host, settings)
-                        .map(|()| Reply::default());
-                    self.out.send(&FromHost::Done { id, result });
-                    continue;
-                }
-                Request::Pace(order) => {
-                    let answer = serde_json::to_vec(&self.executor.pace(&[self.host], order))?;
-                    self.out.data(PACE_STREAM, &answer);
-                    continue;
-                }
-            };
+        while let Ok((id, command)) = requests.try_recv() {
             let result = {
                 let _held = busy.lock().expect("the mutex is not poisoned");
                 self.carry_out(command)
@@ -223,12 +189,7 @@ impl Worker {
 
     fn report_exits(&mut self) {
         for exit in self.executor.process_table.unexpected_exits.drain(..) {
-            self.out.send(&FromHost::Exited {
-                process: exit.process,
-                incarnation: exit.incarnation,
-                how: exit.exit_reason,
-                is_success: exit.is_success,
-            });
+            self.out.send(&FromHost::Exited(exit));
         }
     }
 
@@ -245,6 +206,12 @@ impl Worker {
                 Ok(proofs.into())
             }
             AgentCommand::Host(command) => self.on_processes(&command).map(Reply::from),
+            AgentCommand::Serve(service) => {
+                let out = self.out.clone();
+                let host = self.host;
+                let sink = move |finding| out.send(&FromHost::Found(host, Box::new(finding)));
+                self.executor.serve(&[host], service, Arc::new(sink)).map(Reply::from)
+            }
             AgentCommand::Heal => self.heal().map(Reply::from),
             command => self.on_network(command),
         }

@@ -1,7 +1,7 @@
 //! Tells the runner the host name and the addresses of this machine.
 use crate::agent::streams::MessageSender;
 use crate::linux::threads::spawn_named;
-use crate::proto::{InterfaceAddress, MachineNotice, NOTICE_STREAM};
+use crate::proto::{FromHost, InterfaceAddress, MachineNotice};
 use nix::sys::socket::SockaddrStorage;
 use std::io;
 use std::net::IpAddr;
@@ -16,22 +16,15 @@ fn read() -> io::Result<MachineNotice> {
     })
 }
 
-fn send(out: &MessageSender, notice: &MachineNotice) {
-    out.data(
-        NOTICE_STREAM,
-        &serde_json::to_vec(notice).expect("the value can be serialized"),
-    );
-}
-
 /// Sends one notice. With `follows_changes`, another one follows each change, such as the move of a virtual address.
 pub(super) fn start(out: MessageSender, follows_changes: bool) -> io::Result<()> {
     let mut sent = read()?;
-    send(&out, &sent);
+    out.send(&FromHost::Notice(sent.clone()));
     let follow = move || {
         loop {
             std::thread::sleep(INTERVAL);
             if let Some(changed) = read().ok().filter(|now| *now != sent) {
-                send(&out, &changed);
+                out.send(&FromHost::Notice(changed.clone()));
                 sent = changed;
             }
         }

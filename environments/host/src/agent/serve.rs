@@ -221,18 +221,6 @@ impl Agent {
             }
             match frame {
                 Frame::Message(message) => self.handle(message),
-                Frame::Data(crate::proto::PACE_STREAM, bytes) => match serde_json::from_slice(&bytes) {
-                    Ok(order) => self.pass_on(Request::Pace(order)),
-                    Err(why) => abandon(&format!("invalid order from the control process: {why}")),
-                },
-                Frame::Data(crate::proto::TAP_STREAM, bytes) => match serde_json::from_slice(&bytes) {
-                    Ok((id, settings)) => self.pass_on(Request::Tap(id, settings)),
-                    Err(why) => abandon(&format!("invalid order from the control process: {why}")),
-                },
-                Frame::Data(crate::proto::STAND_IN_STREAM, bytes) => match serde_json::from_slice(&bytes) {
-                    Ok((id, settings)) => self.pass_on(Request::StandIn(id, settings)),
-                    Err(why) => abandon(&format!("invalid order from the control process: {why}")),
-                },
                 Frame::Data(stream, bytes) => {
                     if let Err(why) = self.streams.receive_data(stream, &bytes) {
                         abandon(&format!("invalid data from the control process: {why}"));
@@ -249,7 +237,7 @@ impl Agent {
                 n,
                 raw: monotonic_raw_now(),
             }),
-            ToHost::Execute { id, command } => self.pass_on(Request::Command(id, command.into())),
+            ToHost::Execute { id, command } => self.pass_on((id, command)),
             ToHost::StreamCredit { stream, bytes } => self.streams.grow_send_window(stream, bytes),
             ToHost::Close { stream } => self.streams.close_stream(stream),
         }

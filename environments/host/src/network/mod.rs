@@ -38,7 +38,6 @@ mod prober;
 mod queue;
 mod requests;
 mod run;
-pub mod sample_size;
 #[cfg(test)]
 mod script_tests;
 mod shaper;

@@ -19,6 +19,7 @@ pub use pause::{pause, resume, verify_paused};
 pub use scope::ProcessLookup;
 pub use single::{signal_process, verify_signal};
 
+use crate::backend::ProcessExit;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Name;
 use std::path::PathBuf;
@@ -44,7 +45,7 @@ pub struct SpawnSpec {
 }
 
 /// Unexpected exit of a process, for example a crash.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UnexpectedExit {
     /// Host of the process.
     pub host: Name,
@@ -53,8 +54,20 @@ pub struct UnexpectedExit {
     /// Number of times that the processes of this host have been started, beginning at 1.
     pub incarnation: u32,
     /// Description of the exit, for example `exit status 1` or `signal 11 (SIGSEGV)`.
-    #[serde(rename = "how")]
     pub exit_reason: String,
     /// Whether the process has exited with the status 0.
     pub is_success: bool,
+}
+
+impl From<UnexpectedExit> for ProcessExit {
+    fn from(exit: UnexpectedExit) -> ProcessExit {
+        ProcessExit {
+            host: exit.host,
+            process: exit.process,
+            incarnation: exit.incarnation,
+            exit_reason: exit.exit_reason,
+            is_success: exit.is_success,
+            is_host_lost: false,
+        }
+    }
 }

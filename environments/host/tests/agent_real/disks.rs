@@ -86,7 +86,7 @@ fn the_next_life_gets_the_order() {
 /// Returns the number of exits that the agent has reported after a few more rounds.
 fn count_exits(agent: &mut Agent) -> usize {
     agent.rounds(3);
-    let is_exit = |message: &&FromHost| matches!(message, FromHost::Exited { .. });
+    let is_exit = |message: &&FromHost| matches!(message, FromHost::Exited(_));
     agent.seen.iter().filter(is_exit).count()
 }
 

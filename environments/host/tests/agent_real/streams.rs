@@ -49,7 +49,7 @@ fn what_is_written_comes_back() {
     closed(&mut agent, stream + 1);
     closed(&mut agent, stream + 2);
     agent.until("the end", |message| {
-        matches!(message, FromHost::Exited { how, .. } if how == "exit status 0").then_some(())
+        matches!(message, FromHost::Exited(exit) if exit.exit_reason == "exit status 0").then_some(())
     });
 }
 

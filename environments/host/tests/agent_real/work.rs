@@ -136,12 +136,9 @@ fn an_end_is_reported() {
     for (script, want) in [("exit 3", "exit status 3"), ("kill -SEGV $$", "signal 11 (SIGSEGV)")] {
         agent.start(&place, &["sh", "-c", script]);
         let how = agent.until("an exit", |message| match message {
-            FromHost::Exited {
-                process,
-                incarnation: 1,
-                how,
-                is_success: false,
-            } if process == "toy" => Some(how.clone()),
+            FromHost::Exited(exit) if exit.process == "toy" && exit.incarnation == 1 && !exit.is_success => {
+                Some(exit.exit_reason.clone())
+            }
             _ => None,
         });
         assert_eq!(how, want);
@@ -151,10 +148,7 @@ fn an_end_is_reported() {
     agent.done(HostCommand::Kill(UnsyncedWrites::Kept));
     agent.rounds(3);
     assert!(
-        !agent
-            .seen
-            .iter()
-            .any(|message| matches!(message, FromHost::Exited { .. })),
+        !agent.seen.iter().any(|message| matches!(message, FromHost::Exited(_))),
         "{:?}",
         agent.seen
     );

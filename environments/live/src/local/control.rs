@@ -1,19 +1,23 @@
 //! Starts the sandbox, sends commands to it and ends it.
-use super::channel::{self, Report, SandboxCommand};
+use super::channel::{self, Answer, SandboxCommand};
 use super::sandbox::SandboxOwnerId;
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::Signal;
-use nix::sys::socket::{AddressFamily, Shutdown, SockFlag, SockType, shutdown, socketpair};
-use splitbrain_core::Proof;
+use splitbrain_core::{Name, Proof};
 use splitbrain_host::backend::ProcessExit;
-use splitbrain_host::linux::threads::spawn_named;
+use splitbrain_host::linux::threads::{SpawnedThreads, spawn_named};
+use splitbrain_host::network::tap::FindingSink;
 use splitbrain_host::processes::tree::{pidfd_open, send_signal};
+use splitbrain_host::proto::{self, Frame, FromHost};
+use std::collections::BTreeMap;
 use std::fs::File;
-use std::io;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
-use std::process::{Command, Stdio};
-use std::sync::Mutex;
+use std::io::{self, BufReader, ErrorKind, PipeReader};
+use std::net::Shutdown;
+use std::os::fd::{OwnedFd, RawFd};
+use std::os::unix::net::UnixStream;
+use std::process::Command;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -23,10 +27,15 @@ const ANSWER: Duration = Duration::from_secs(60);
 /// Maximum time to wait for a normal end of the sandbox. After this time, the control process kills the sandbox.
 const END: Duration = Duration::from_secs(5);
 
+/// Where the findings of each tap go.
+type Sinks = Arc<Mutex<BTreeMap<Name, FindingSink>>>;
+
 /// A running sandbox. Dropping this value ends all processes of the sandbox and waits for their end.
 pub(crate) struct Sandbox {
-    socket: OwnedFd,
-    replies: Mutex<Replies>,
+    socket: UnixStream,
+    /// Number of commands that have timed out and still have no answer. The lock admits one command at a time.
+    overdue: Mutex<usize>,
+    sinks: Sinks,
     endings: Mutex<Option<Receiver<ProcessExit>>>,
     receiver: Option<JoinHandle<()>>,
     parent: Option<JoinHandle<()>>,
@@ -38,8 +47,9 @@ impl Sandbox {
     /// Starts a sandbox. `program` contains the program to run and its first arguments. The sandbox writes its standard
     /// error to `log`. If the kernel forbids user namespaces, the error explains how to allow them.
     pub fn start(program: &[String], log: File) -> Result<Sandbox> {
-        let (own, other) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)
-            .context("failed to create a socket pair")?;
+        let (socket, other) = UnixStream::pair().context("failed to create a socket pair")?;
+        socket.set_read_timeout(Some(ANSWER))?;
+        let (reports, output) = io::pipe().context("failed to create a pipe")?;
         let Some((path, prefix)) = program.split_first() else {
             bail!("failed to start the sandbox: the command line is empty");
         };
@@ -48,51 +58,44 @@ impl Sandbox {
             .to_arg();
         let mut command = Command::new(path);
         command.args(prefix).arg(mark);
-        command.stdin(other).stdout(Stdio::null()).stderr(log);
+        command.stdin(OwnedFd::from(other)).stdout(output).stderr(log);
         let FirstProcess { parent, stage1, ended } =
             start_first_process(command).with_context(|| format!("failed to start {path}"))?;
-        let (to_replies, replies) = channel();
         let (to_endings, endings) = channel();
-        let socket = own.try_clone().context("failed to copy a descriptor")?;
-        let receiver = spawn_named("reports", move || receive(&socket, &to_replies, &to_endings))?;
+        let sinks = Sinks::default();
+        let own = sinks.clone();
+        let receiver = spawn_named("reports", move || receive(reports, &own, &to_endings))?;
         let sandbox = Sandbox {
-            socket: own,
-            replies: Mutex::new(Replies {
-                receiver: replies,
-                overdue: 0,
-            }),
+            socket,
+            overdue: Mutex::new(0),
+            sinks,
             endings: Mutex::new(Some(endings)),
             receiver: Some(receiver),
             parent: Some(parent),
             stage1,
             ended: Mutex::new(ended),
         };
-        match sandbox.answer() {
-            Ok(Report::SandboxReady) => Ok(sandbox),
-            Ok(Report::Failed(why)) | Err(why) => bail!("failed to create the sandbox: {why}"),
-            Ok(other) => bail!("failed to create the sandbox: unexpected answer {other:?}"),
+        match await_answer(&sandbox.socket, &mut 0) {
+            Ok(_) => Ok(sandbox),
+            Err(why) => bail!("failed to create the sandbox: {why}"),
         }
     }
 
     /// Sends a command to the sandbox. Returns evidence that the command took effect.
     pub fn run_command(&self, order: &SandboxCommand, fds: &[RawFd]) -> Result<Vec<Proof>, String> {
-        match self.send_and_await_reply(order, fds)? {
-            Report::Done(proofs) => Ok(proofs),
-            Report::Failed(why) => Err(why),
-            other => Err(format!("unexpected answer of the sandbox: {other:?}")),
-        }
+        Ok(self.ask(order, fds)?.proofs)
     }
 
-    /// Sends a command to the sandbox, and waits for the sandbox's answer.
-    pub fn send_and_await_reply(&self, order: &SandboxCommand, fds: &[RawFd]) -> Result<Report, String> {
-        // An answer does not name its command, so only one command may be sent at a time.
-        let mut replies = self.replies.lock().expect("no holder panics");
+    /// Sends a command to the sandbox, and waits for its answer.
+    pub fn ask(&self, order: &SandboxCommand, fds: &[RawFd]) -> Answer {
+        let mut overdue = self.overdue.lock().expect("no holder panics");
         channel::send(&self.socket, order, fds).map_err(|e| format!("failed to send a command to the sandbox: {e}"))?;
-        replies.next(ANSWER)
+        await_answer(&self.socket, &mut overdue)
     }
 
-    fn answer(&self) -> Result<Report, String> {
-        self.replies.lock().expect("no holder panics").next(ANSWER)
+    /// Passes the findings of the tap of `host` to `sink`.
+    pub fn set_sink(&self, host: Name, sink: FindingSink) {
+        self.sinks.lock().expect("no holder panics").insert(host, sink);
     }
 
     /// Returns a channel that reports unexpected process exits. The channel closes when the sandbox ends. This method
@@ -108,7 +111,7 @@ impl Sandbox {
     /// Ends all processes of the sandbox and waits for their end. Other threads that wait for an answer get an error.
     pub fn shut_down(&self) {
         // Init exits when its socket closes.
-        let _ = shutdown(self.socket.as_raw_fd(), Shutdown::Both);
+        let _ = self.socket.shutdown(Shutdown::Both);
         let ended = self.ended.lock().expect("no holder panics");
         if ended.recv_timeout(END) == Err(RecvTimeoutError::Timeout) {
             let _ = send_signal(&self.stage1, Signal::SIGKILL);
@@ -126,26 +129,17 @@ impl Drop for Sandbox {
     }
 }
 
-/// Replies from the sandbox, which arrive in the order of the commands.
-struct Replies {
-    receiver: Receiver<Report>,
-    /// Number of commands that have timed out and still have no reply.
-    overdue: usize,
-}
-
-impl Replies {
-    /// Waits for the reply to the latest command. Discards late replies to earlier commands.
-    fn next(&mut self, timeout: Duration) -> Result<Report, String> {
-        loop {
-            match self.receiver.recv_timeout(timeout) {
-                Ok(_) if self.overdue > 0 => self.overdue -= 1,
-                Ok(report) => return Ok(report),
-                Err(RecvTimeoutError::Disconnected) => return Err("the sandbox has ended".into()),
-                Err(RecvTimeoutError::Timeout) => {
-                    self.overdue += 1;
-                    return Err(format!("the sandbox did not answer within {timeout:?}"));
-                }
+/// Waits for the answer to the latest command. Discards the `overdue` answers to earlier ones.
+fn await_answer(socket: &UnixStream, overdue: &mut usize) -> Answer {
+    loop {
+        match channel::receive::<Answer>(socket) {
+            Ok(Some(_)) if *overdue > 0 => *overdue -= 1,
+            Ok(Some((answer, _))) => return answer,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                *overdue += 1;
+                return Err(format!("the sandbox did not answer within {ANSWER:?}"));
             }
+            Ok(None) | Err(_) => return Err("the sandbox has ended".into()),
         }
     }
 }
@@ -165,6 +159,7 @@ fn start_first_process(mut command: Command) -> io::Result<FirstProcess> {
     let (started, start) = channel();
     let (end, ended) = channel::<()>();
     let parent = spawn_named("parent", move || {
+        SpawnedThreads::leave();
         let spawned = command.spawn();
         // `command` owns copies of the sandbox's descriptors, which must be closed.
         drop(command);
@@ -183,19 +178,18 @@ fn start_first_process(mut command: Command) -> io::Result<FirstProcess> {
     Ok(FirstProcess { parent, stage1, ended })
 }
 
-fn receive(socket: &OwnedFd, replies: &Sender<Report>, endings: &Sender<ProcessExit>) {
-    while let Ok(Some((report, _))) = channel::receive::<Report>(socket) {
-        // Sending fails only if the sandbox is being shut down.
+fn receive(reports: PipeReader, sinks: &Sinks, endings: &Sender<ProcessExit>) {
+    let mut reports = BufReader::new(reports);
+    while let Ok(Some(Frame::Message(report))) = proto::receive(&mut reports) {
         match report {
-            Report::Exited(exit) => drop(endings.send(ProcessExit {
-                is_host_lost: false,
-                host: exit.host,
-                process: exit.process,
-                incarnation: exit.incarnation,
-                exit_reason: exit.exit_reason,
-                is_success: exit.is_success,
-            })),
-            answer => drop(replies.send(answer)),
+            // Sending fails only if the sandbox is being shut down.
+            FromHost::Exited(exit) => drop(endings.send(exit.into())),
+            FromHost::Found(host, finding) => {
+                if let Some(sink) = sinks.lock().expect("no holder panics").get(&host) {
+                    sink(*finding);
+                }
+            }
+            _ => {}
         }
     }
 }
@@ -206,11 +200,13 @@ mod tests {
 
     #[test]
     fn a_late_reply_does_not_answer_the_next_command() {
-        let (sender, receiver) = channel();
-        let mut replies = Replies { receiver, overdue: 0 };
-        assert!(replies.next(Duration::ZERO).is_err());
-        sender.send(Report::Done(Vec::new())).unwrap();
-        sender.send(Report::Failed("second".into())).unwrap();
-        assert!(matches!(replies.next(ANSWER), Ok(Report::Failed(_))));
+        let (own, sandbox) = UnixStream::pair().unwrap();
+        own.set_nonblocking(true).unwrap();
+        let mut overdue = 0;
+        assert!(await_answer(&own, &mut overdue).is_err());
+        for answer in [Answer::Ok(Vec::new().into()), Err("second".into())] {
+            channel::send(&sandbox, &answer, &[]).unwrap();
+        }
+        assert_eq!(await_answer(&own, &mut overdue), Err("second".into()));
     }
 }

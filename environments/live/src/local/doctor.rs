@@ -2,7 +2,7 @@
 //! between them. For each failed step, the result explains how to fix the problem.
 use super::channel::{SandboxCommand, Setup};
 use super::control::Sandbox;
-use splitbrain_core::{Link, Name};
+use splitbrain_core::{Action, Link, Name};
 use splitbrain_host::doctor::Check;
 use std::fs::File;
 
@@ -51,8 +51,13 @@ pub fn check_requirements(program: &[String]) -> Vec<Check> {
     let links = vec![Link { src: a, dst: b }, Link { src: b, dst: a }];
     let faults = "fault injection and verification";
     let tried = sandbox
-        .run_command(&SandboxCommand::Block(links.clone()), &[])
-        .and_then(|_| sandbox.run_command(&SandboxCommand::Unblock(links), &[]));
+        .run_command(
+            &SandboxCommand::Links(Action::Block {
+                links: links.clone().into(),
+            }),
+            &[],
+        )
+        .and_then(|_| sandbox.run_command(&SandboxCommand::Links(Action::Unblock { links: links.into() }), &[]));
     checks.push(match tried {
         Ok(_) => Check::passed(faults, "a link was blocked and opened again"),
         Err(why) => Check::failed(

@@ -2,11 +2,11 @@
 //!
 //! Init has one thread and handles one command at a time. If a process exits unexpectedly, init finishes the current
 //! command before it reports the exit. Init exits when the socket closes or its parent process ends.
-use super::channel::{self, LinkTrafficCounters, Report, SandboxCommand, Setup};
+use super::channel::{self, Answer, SandboxCommand, Setup};
 use super::isolation::isolate_init;
 use super::name_server;
 use super::net::{self, Host};
-use super::probe::{ExpectedLinkState, Prober};
+use super::probe::SwitchedLinks;
 use super::switch::{Switch, SwitchErrorStats};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
@@ -16,16 +16,16 @@ use nix::unistd::{fchown, geteuid};
 use splitbrain_core::Action;
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
-use splitbrain_host::clock::pace::{PaceOrder, PaceReport, Window};
-use splitbrain_host::executor::Executor;
-use splitbrain_host::executor::HostCommand;
-use splitbrain_host::network::tap;
+use splitbrain_host::clock::pace::{PaceOrder, Window};
+use splitbrain_host::executor::{Executor, Service};
 use splitbrain_host::processes::{ProcessLookup, SpawnSpec};
+use splitbrain_host::proto::{self, FromHost, Reply};
+use splitbrain_probes::ExpectedLink;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Interval in milliseconds at which the switch is checked.
@@ -36,6 +36,7 @@ const CLOCK_UPDATE: u16 = 15;
 struct Init {
     executor: Executor,
     cluster: Option<Cluster>,
+    reports: Arc<Mutex<File>>,
     sabotage: Option<FaultBypass>,
     /// Whether the switch may have delayed packets.
     has_shapes: bool,
@@ -49,12 +50,13 @@ struct Cluster {
 }
 
 /// Handles commands from the control process until the socket closes. Returns the exit code.
-pub(super) fn run(socket: OwnedFd, parent: OwnedFd) -> i32 {
+pub(super) fn run(socket: OwnedFd, parent: OwnedFd, reports: File) -> i32 {
     let served =
         Executor::new(ProcessLookup::Namespaces(BTreeMap::new()), 0, Default::default(), None).and_then(|executor| {
             let mut init = Init {
                 executor,
                 cluster: None,
+                reports: Arc::new(Mutex::new(reports)),
                 sabotage: None,
                 has_shapes: false,
             };
@@ -118,10 +120,10 @@ impl Init {
                     return Ok(());
                 };
                 let report = self.carry_out(order, fds);
-                self.report_exits(socket)?;
+                self.report_exits();
                 channel::send(socket, &report, &[])?;
             }
-            self.report_exits(socket)?;
+            self.report_exits();
         }
     }
 
@@ -147,35 +149,33 @@ impl Init {
         Ok(())
     }
 
-    fn report_exits(&mut self, socket: &OwnedFd) -> io::Result<()> {
-        for exit in self.executor.process_table.unexpected_exits.drain(..) {
-            channel::send(socket, &Report::Exited(exit), &[])?;
-        }
-        Ok(())
+    /// Returns the function that sends a report. It fails only if the control process has ended.
+    fn reporter(&self) -> impl Fn(&FromHost) + use<> {
+        let reports = self.reports.clone();
+        move |report| drop(proto::send(&mut *reports.lock().expect("no holder panics"), report))
     }
 
-    fn carry_out(&mut self, order: SandboxCommand, fds: Vec<OwnedFd>) -> Report {
-        let result = match order {
+    fn report_exits(&mut self) {
+        for exit in std::mem::take(&mut self.executor.process_table.unexpected_exits) {
+            self.reporter()(&FromHost::Exited(exit));
+        }
+    }
+
+    fn carry_out(&mut self, order: SandboxCommand, fds: Vec<OwnedFd>) -> Answer {
+        let proofs = match order {
             SandboxCommand::Setup(setup) => self.set_up(setup, fds),
-            SandboxCommand::ReportTraffic => match self.traffic() {
-                Ok(traffic) => return Report::Traffic(traffic),
-                Err(why) => Err(why),
-            },
-            SandboxCommand::Pace(order) => return self.pace(order).map_or_else(Report::Failed, Report::Paced),
-            SandboxCommand::Tap(host, settings) => self.start_tap(host, &settings, fds),
-            SandboxCommand::StandIn(host, settings) => {
-                self.executor.start_stand_in(host, settings).map(|()| Vec::new())
-            }
+            SandboxCommand::Serve(hosts, service) => return self.serve_hosts(&hosts, service),
             SandboxCommand::Spawn(spawn) => self.spawn(spawn, fds),
             SandboxCommand::Host(hosts, command) => self.executor.execute(&hosts, &command),
             SandboxCommand::CheckClockSupport => self.executor.check_clock_support().map(|()| Vec::new()),
             SandboxCommand::StartNameServer(aliases) => self.start_name_server(&aliases),
-            SandboxCommand::Block(links) => self.block(&links),
-            SandboxCommand::Unblock(links) => self.unblock(&links),
-            SandboxCommand::Shape(links, shape) => self.shape(&links, shape),
-            SandboxCommand::Verify(injection) => self.verify_fault(&injection),
+            SandboxCommand::Links(Action::Block { links }) => self.block(&links.to_vec()),
+            SandboxCommand::Links(Action::Unblock { links }) => self.unblock(&links.to_vec()),
+            SandboxCommand::Links(Action::Shape { links, shape }) => self.shape(&links.to_vec(), shape),
+            SandboxCommand::Links(Action::Verify { injection }) => self.verify_fault(&injection),
+            SandboxCommand::Links(other) => unreachable!("{other:?} is no action on links"),
         };
-        result.map_or_else(Report::Failed, Report::Done)
+        proofs.map(Reply::from)
     }
 
     fn set_up(&mut self, setup: Setup, fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
@@ -239,31 +239,25 @@ impl Init {
         }])
     }
 
-    fn pace(&mut self, order: PaceOrder) -> Result<PaceReport, String> {
-        let cluster = self.cluster.as_ref().ok_or("the cluster is not set up")?;
-        let hosts: Vec<_> = cluster.hosts.keys().copied().collect();
-        let line = match order {
-            PaceOrder::Look(line) if self.has_shapes => Some(line),
+    /// Adds the delayed packets of the switch to the report of the pacer.
+    fn serve_hosts(&mut self, hosts: &[Name], service: Service) -> Answer {
+        let line = match service {
+            Service::Pace(PaceOrder::Look(line)) if self.has_shapes => Some(line),
             _ => None,
         };
-        let mut report = self.executor.pace(&hosts, order)?;
-        if let Some(line) = line {
-            let (has_sent, next) = cluster.switch.catch_up().map_err(|e| e.to_string())?;
-            report.busy = report.busy.or(has_sent.then(|| "a delayed packet".into()));
+        let host = hosts[0];
+        let send = self.reporter();
+        let sink = move |finding| send(&FromHost::Found(host, Box::new(finding)));
+        let mut pace = self.executor.serve(hosts, service, Arc::new(sink))?;
+        if let (Some(line), Some(report)) = (line, &mut pace) {
+            let (has_sent, next) = self.cluster()?.switch.catch_up().map_err(|e| e.to_string())?;
+            report.busy = report.busy.take().or(has_sent.then(|| "a delayed packet".into()));
             let delayed = next.map(|wait| Window::at(line.now() + wait.0.cast_signed()));
             report.next = Window::of_next_jump(delayed.into_iter().chain([report.next]));
         }
         // An exit must have its event before the next jump.
         self.executor.process_table.reap(&[])?;
-        Ok(report)
-    }
-
-    fn start_tap(&mut self, host: Name, settings: &tap::Settings, mut fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
-        let pipe = File::from(fds.pop().ok_or("the pipe for the findings is missing")?);
-        // The pipe closes only at the end of the run.
-        let send = move |finding| drop((&pipe).write_all(serde_json::json!(finding).to_string().as_bytes()));
-        self.executor.start_tap(host, settings, Arc::new(send))?;
-        Ok(Vec::new())
+        Ok(pace.into())
     }
 
     fn start_name_server(&self, aliases: &[(String, Name)]) -> Result<Vec<Proof>, String> {
@@ -277,14 +271,14 @@ impl Init {
         if self.sabotage != Some(FaultBypass(FaultKind::Partition)) {
             switch.block(links).map_err(|e| e.to_string())?;
         }
-        self.verify(links, |_| Ok(ExpectedLinkState::Blocked))
+        self.verify(links, |_| Ok(ExpectedLink::Blocked))
     }
 
     fn unblock(&mut self, links: &[Link]) -> Result<Vec<Proof>, String> {
         let switch = &self.cluster()?.switch;
         switch.unblock(links).map_err(|e| e.to_string())?;
         let faults = switch.link_faults(links).map_err(|e| e.to_string())?;
-        self.verify(links, |link| Ok(ExpectedLinkState::Open(faults[&link].1)))
+        self.verify(links, |link| Ok(ExpectedLink::open(faults[&link].1)))
     }
 
     fn shape(&mut self, links: &[Link], shape: TrafficShape) -> Result<Vec<Proof>, String> {
@@ -299,9 +293,9 @@ impl Init {
             }
             // Probes cannot verify a delay or another fault while the link is blocked.
             Ok(if is_blocked {
-                ExpectedLinkState::Blocked
+                ExpectedLink::Blocked
             } else {
-                ExpectedLinkState::Open(shape)
+                ExpectedLink::open(shape)
             })
         })?;
         let clean = if shape == TrafficShape::default() { " clean" } else { "" };
@@ -313,7 +307,7 @@ impl Init {
 
     fn verify_fault(&mut self, injection: &Action) -> Result<Vec<Proof>, String> {
         match injection {
-            Action::Block { links } => self.verify(&links.to_vec(), |_| Ok(ExpectedLinkState::Blocked)),
+            Action::Block { links } => self.verify(&links.to_vec(), |_| Ok(ExpectedLink::Blocked)),
             Action::Shape { links, shape } => {
                 let faults = self
                     .cluster()?
@@ -326,34 +320,22 @@ impl Init {
                 };
                 links.to_vec().iter().map(check).collect()
             }
-            other => self
-                .executor
-                .execute(other.hosts(), &HostCommand::Verify(other.clone())),
+            other => unreachable!("{other:?} is no fault of links"),
         }
     }
 
     fn verify(
         &self,
         links: &[Link],
-        expect: impl Fn(Link) -> Result<ExpectedLinkState, String>,
+        expect: impl Fn(Link) -> Result<ExpectedLink, String>,
     ) -> Result<Vec<Proof>, String> {
         let Cluster { hosts, switch, .. } = self.cluster()?;
         let links: Result<Vec<_>, String> = links.iter().map(|link| Ok((*link, expect(*link)?))).collect();
-        Prober { hosts, switch }.verify_links(&links?, self.executor.action_timeout())
+        let timeout = self.executor.action_timeout().into();
+        splitbrain_probes::verify(&mut SwitchedLinks { hosts, switch }, &links?, timeout)
     }
 
     fn cluster(&self) -> Result<&Cluster, String> {
         self.cluster.as_ref().ok_or_else(|| "the cluster is not set up".into())
-    }
-
-    fn traffic(&self) -> Result<Vec<LinkTrafficCounters>, String> {
-        let counters = self.cluster()?.switch.all_counters().map_err(|e| e.to_string())?;
-        let traffic = counters.into_iter().map(|(link, counters)| LinkTrafficCounters {
-            link,
-            packets: counters.delivered,
-            bytes: counters.delivered_bytes,
-            blocked_packets: counters.blocked,
-        });
-        Ok(traffic.collect())
     }
 }

@@ -9,7 +9,7 @@
 //! ```text
 //! control --spawns--> parent ---forks--> init (pid 1 inside) --spawns--> processes of n1, n2, ...
 //!    |                 (waits)             |  n1 [eth0]--.
-//!    '------ socket: commands, reports ----'  n2 [eth0]--+-- switch (a thread of init)
+//!    '------ socket: commands, answers ----'  n2 [eth0]--+-- switch (a thread of init)
 //!    '------ pipes: candidate protocol ------ n3 [eth0]--'
 //! ```
 //!
@@ -20,7 +20,6 @@
 pub(crate) mod channel;
 pub(crate) mod control;
 mod doctor;
-mod effects;
 mod init;
 mod isolation;
 mod leftovers;
@@ -35,7 +34,6 @@ pub mod sandbox;
 mod site;
 pub mod switch;
 
-pub use channel::LinkTrafficCounters;
 pub use doctor::check_requirements;
 pub use leftovers::{Leftover, find_leftovers, kill_sandbox};
 pub use plain_path::is_plain_path;

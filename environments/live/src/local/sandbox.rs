@@ -10,17 +10,17 @@
 //!
 //! Caveat: the kernel kills the parent of init when the *thread* that started it ends. The control process therefore
 //! starts the sandbox from a thread that runs as long as the sandbox.
-use super::channel::{self, Report};
+use super::channel::{self, Answer};
 use super::{init, namespaces};
-use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
+use nix::fcntl::{OFlag, open};
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::sys::stat::Mode;
-use nix::unistd::{ForkResult, dup2_stdin, fork, getppid, pipe2, setsid};
+use nix::unistd::{ForkResult, dup2_stdin, dup2_stdout, fork, getppid, pipe2, setsid};
 use splitbrain_host::linux::child::reap;
 use splitbrain_host::processes::tree::{own_pid_namespace, process_start_time};
 use std::io;
-use std::os::fd::{FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::process;
 
 /// Identifies the control process that owns a sandbox. This value is passed as the sandbox's last command line
@@ -70,8 +70,8 @@ impl SandboxOwnerId {
 /// is the socket to the control process. This function must be called before the process starts other threads. Returns
 /// the exit code.
 pub fn main(args: &[String]) -> i32 {
-    let socket = match take_socket() {
-        Ok(socket) => socket,
+    let (socket, reports) = match take_streams() {
+        Ok(streams) => streams,
         Err(error) => {
             eprintln!("this internal command needs a socket of splitbrain as its standard input ({error})");
             return 2;
@@ -79,13 +79,13 @@ pub fn main(args: &[String]) -> i32 {
     };
     match start(args, &socket) {
         Ok(Stage::Parent { init }) => {
-            drop(socket);
+            drop((socket, reports));
             reap(init, None).unwrap_or(1)
         }
-        Ok(Stage::Init { parent }) => init::run(socket, parent),
+        Ok(Stage::Init { parent }) => init::run(socket, parent, reports.into()),
         Err(why) => {
             // Sending fails only if the control process has ended.
-            let _ = channel::send(&socket, &Report::Failed(why), &[]);
+            let _ = channel::send(&socket, &Answer::Err(why), &[]);
             1
         }
     }
@@ -121,7 +121,7 @@ fn start(args: &[String], socket: &OwnedFd) -> Result<Stage, String> {
             drop(write);
             die_with_parent()?;
             namespaces::mount_proc();
-            channel::send(socket, &Report::SandboxReady, &[]).map_err(|e| format!("socket: {e}"))?;
+            channel::send(socket, &Answer::Ok(Default::default()), &[]).map_err(|e| format!("socket: {e}"))?;
             Ok(Stage::Init { parent: read })
         }
     }
@@ -131,18 +131,18 @@ fn die_with_parent() -> Result<(), String> {
     prctl::set_pdeathsig(Signal::SIGKILL).map_err(|e| format!("prctl(PR_SET_PDEATHSIG): {e}"))
 }
 
-/// Moves the socket from standard input to a new descriptor that other processes do not inherit.
-fn take_socket() -> io::Result<OwnedFd> {
+/// Moves standard input, which is the socket, and standard output to descriptors that other processes do not inherit.
+fn take_streams() -> io::Result<(OwnedFd, OwnedFd)> {
     // Before Linux 5.11, this call fails, and the processes of the hosts may inherit descriptors of the control
     // process. SAFETY: the system call has no pointer arguments and only sets a flag.
     unsafe { libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) };
-    let copy = fcntl(io::stdin(), FcntlArg::F_DUPFD_CLOEXEC(3))?;
-    // SAFETY: `fcntl` has just created the descriptor, and it has no other owner.
-    let socket = unsafe { OwnedFd::from_raw_fd(copy) };
+    let socket = io::stdin().as_fd().try_clone_to_owned()?;
+    let reports = io::stdout().as_fd().try_clone_to_owned()?;
     nix::sys::socket::getsockopt(&socket, nix::sys::socket::sockopt::SockType)?;
     let null = open("/dev/null", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?;
     dup2_stdin(&null)?;
-    Ok(socket)
+    dup2_stdout(&null)?;
+    Ok((socket, reports))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Creates and controls the hosts of a local cluster.
-use super::channel::{LinkTrafficCounters, Report, SandboxCommand, Setup};
+use super::channel::{SandboxCommand, Setup};
 use super::control::Sandbox;
 use super::name_server::RESOLVER_SETTINGS;
 use super::net;
@@ -14,9 +14,8 @@ use splitbrain_core::{Action, ClusterLayout, FaultKind, HostSpec, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
 use splitbrain_host::disk;
-use splitbrain_host::executor::HostCommand;
+use splitbrain_host::executor::{HostCommand, Service};
 use splitbrain_host::isolation::{Mount, ProcessIsolation, is_real_root_user};
-use splitbrain_host::linux::threads::spawn_named;
 use splitbrain_host::logs::{self, LogConfig, Logs};
 use splitbrain_host::network::stand_in;
 use splitbrain_host::network::tap;
@@ -165,17 +164,6 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Returns the traffic counters of all links, sorted by sender and receiver. Blocks while the sandbox is busy with
-    /// another command.
-    pub fn read_traffic_counters(&self) -> Result<Vec<LinkTrafficCounters>> {
-        let traffic = match self.sandbox.send_and_await_reply(&SandboxCommand::ReportTraffic, &[]) {
-            Ok(Report::Traffic(traffic)) => Ok(traffic),
-            Ok(Report::Failed(why)) | Err(why) => Err(why),
-            Ok(other) => Err(format!("unexpected answer of the sandbox: {other:?}")),
-        };
-        traffic.map_err(|why| anyhow::anyhow!("failed to read the links' counters: {why}"))
-    }
-
     fn prepare(&self, kind: FaultKind) -> Result<(), String> {
         let hosts = self.site.host_locations.keys().copied().collect();
         self.sandbox
@@ -292,52 +280,26 @@ impl HostBackend for LocalCluster {
     }
 
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String> {
-        let command = match action.clone() {
-            Action::Kill { hosts, unsynced } => SandboxCommand::Host(hosts, HostCommand::Kill(unsynced)),
-            Action::Disk { hosts, disk } => SandboxCommand::Host(hosts, HostCommand::Disk(disk)),
-            Action::Pause { hosts } => SandboxCommand::Host(hosts, HostCommand::Pause),
-            Action::Resume { hosts } => SandboxCommand::Host(hosts, HostCommand::Resume),
-            Action::Signal { hosts, process, signal } => {
-                SandboxCommand::Host(hosts, HostCommand::Signal(process, signal))
+        let fault = match action {
+            Action::Verify { injection } => injection,
+            Action::Clock { .. } if self.clock == ClockFaultScope::Host => return Err(SHARED_CLOCK.into()),
+            other => other,
+        };
+        let command = match fault {
+            Action::Block { .. } | Action::Unblock { .. } | Action::Shape { .. } => {
+                SandboxCommand::Links(action.clone())
             }
-            Action::Clock { .. } if self.clock == ClockFaultScope::Host => {
-                return Err(SHARED_CLOCK.into());
-            }
-            Action::Clock { hosts, skew } => {
-                SandboxCommand::Host(hosts, HostCommand::Clock(skew, ClockFaultScope::Process))
-            }
-            Action::Impair {
-                hosts,
-                fault,
-                impairment,
-            } => SandboxCommand::Host(hosts, HostCommand::impair(fault, &impairment, &self.site)),
-            Action::Repair {
-                hosts,
-                fault,
-                impairment,
-            } => SandboxCommand::Host(hosts, HostCommand::repair(fault, &impairment)),
-            Action::Fence { host } => {
-                let hosts = vec![host];
-                let unsynced = Default::default();
-                return self.execute_action(&Action::Kill { hosts, unsynced });
-            }
-            Action::Block { links } => SandboxCommand::Block(links.to_vec()),
-            Action::Unblock { links } => SandboxCommand::Unblock(links.to_vec()),
-            Action::Shape { links, shape } => SandboxCommand::Shape(links.to_vec(), shape),
-            Action::Verify { injection } => SandboxCommand::Verify(*injection),
-            Action::Start { .. } | Action::Terminate { .. } | Action::Reconfigure { .. } => {
-                unreachable!("the live world executes this action")
-            }
+            _ => SandboxCommand::Host(fault.hosts().to_vec(), HostCommand::of(action, &self.site)),
         };
         self.sandbox.run_command(&command, &[])
     }
 
     fn pace(&self, order: PaceOrder) -> Result<Vec<PaceReport>, String> {
-        match self.sandbox.send_and_await_reply(&SandboxCommand::Pace(order), &[])? {
-            Report::Paced(report) => Ok(vec![report]),
-            Report::Failed(why) => Err(why),
-            other => Err(format!("unexpected answer of the sandbox: {other:?}")),
-        }
+        let hosts = self.site.host_locations.keys().copied().collect();
+        let reply = self
+            .sandbox
+            .ask(&SandboxCommand::Serve(hosts, Service::Pace(order)), &[])?;
+        Ok(reply.pace.into_iter().collect())
     }
 
     fn delays_in_run_time(&self) -> bool {
@@ -345,19 +307,16 @@ impl HostBackend for LocalCluster {
     }
 
     fn start_tap(&self, host: Name, settings: &tap::Settings, sink: FindingSink) -> Result<(), String> {
-        let (ours, theirs) = io::pipe().map_err(|e| format!("failed to create a pipe: {e}"))?;
-        let findings = serde_json::Deserializer::from_reader(io::BufReader::new(ours));
-        let pass_on = move || findings.into_iter().map_while(Result::ok).for_each(&*sink);
-        spawn_named(&format!("tap {host}"), pass_on).map_err(|e| e.to_string())?;
-        let command = SandboxCommand::Tap(host, settings.clone());
-        self.sandbox.run_command(&command, &[theirs.as_raw_fd()]).map(drop)
+        self.sandbox.set_sink(host, sink);
+        let command = SandboxCommand::Serve(vec![host], Service::Tap(settings.clone()));
+        self.sandbox.run_command(&command, &[]).map(drop)
     }
 
     fn start_stand_in(&self, host: Name, settings: &stand_in::Settings) -> Result<(), String> {
         // The hosts have no route to the resolver of the machine, so no rule would see their queries.
         let file = self.hosts_folder.join(RESOLVER_FILE);
         std::fs::write(&file, RESOLVER_SETTINGS).map_err(|e| format!("failed to write {}: {e}", file.display()))?;
-        let command = SandboxCommand::StandIn(host, settings.clone());
+        let command = SandboxCommand::Serve(vec![host], Service::StandIn(settings.clone()));
         self.sandbox.run_command(&command, &[]).map(drop)
     }
 

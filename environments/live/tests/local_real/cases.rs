@@ -37,9 +37,6 @@ fn hosts_answer_and_hear_each_other() {
     let processes = toys(&*site);
     let mut rig = Rig::of(LiveWorld::start(site.clone(), processes).expect("start the toys"), dir);
     rig.all_answer_and_hear_each_other();
-    let traffic = site.read_traffic_counters().expect("counters");
-    assert_eq!(traffic.len(), 6);
-    assert!(traffic.iter().all(|link| link.packets > 0), "{traffic:?}");
     // The sandbox checks the switch several times per second, and logs a message only if a check finds a problem.
     let until = rig.world.now() + Nanos::millis(600);
     while rig.world.poll(until).is_some() {}
@@ -163,7 +160,7 @@ fn a_shape_delays_and_loses() {
     });
     assert!(
         proofs.iter().all(|proof| {
-            let words: Vec<&str> = proof.observed.split(' ').collect();
+            let words: Vec<&str> = proof.observed.split(", ").nth(1).unwrap().split(' ').collect();
             words[0] == words[2] && proof.observed.ends_with("packets lost, shape read back")
         }),
         "{proofs:?}"
@@ -180,7 +177,7 @@ fn a_shape_delays_and_loses() {
         links: links.clone(),
         shape: half,
     });
-    for effect in ["lost", "sent twice", "corrupted", "sent without the delay"] {
+    for effect in ["lost", "duplicated", "corrupted", "reordered"] {
         let shown = |proof: &splitbrain_core::Proof| proof.observed.contains(&format!("packets {effect}"));
         assert!(proofs.iter().all(shown), "{effect}: {proofs:?}");
     }

@@ -9,17 +9,18 @@
 //! which makes the agent undo all faults on its host.
 //!
 //! **Log output.** Before reporting a process exit, the runner waits up to [`LOG_TIMEOUT`] for remaining log output.
-use super::clock_bounds::{ClockBounds, NanosRange, raw_now};
+use super::clock_bounds::{ClockBounds, raw_now};
 use super::process_exits::ProcessExits;
 use super::stream_state::{Received, Streams};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_host::backend::ProcessExit;
+use splitbrain_host::executor::Service;
 use splitbrain_host::linux::threads::spawn_named;
 use splitbrain_host::logs::Log;
-use splitbrain_host::network::stand_in;
 use splitbrain_host::network::tap;
 use splitbrain_host::network::tap::{Finding, FindingSink};
 use splitbrain_host::proto::{self, AgentCommand, Frame, FromHost, MachineNotice, Reply, ToHost};
+use splitbrain_probes::NanosRange;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader};
 use std::net::Shutdown;
@@ -69,8 +70,6 @@ pub(super) struct State {
     pub streams: Streams,
     /// The last notice of the agent.
     pub machine: Option<MachineNotice>,
-    /// The answer of the pacer that nobody has taken yet.
-    pub pace_answer: Option<Vec<u8>>,
     tap: Option<TapReceiver>,
     clock: ClockBounds,
     last_message: Instant,
@@ -94,9 +93,8 @@ pub(super) struct TapReceiver {
 }
 
 impl TapReceiver {
-    /// Returns `None` if the message is invalid.
-    fn receive(&self, message: &[u8], clock: &ClockBounds) -> Option<()> {
-        let mut finding: Finding = serde_json::from_slice(message).ok()?;
+    /// Returns `None` if the clock of the host is not known.
+    fn receive(&self, mut finding: Finding, clock: &ClockBounds) -> Option<()> {
         if self.has_own_clock {
             let (earliest, latest) = finding.bounds();
             for time in earliest {
@@ -169,7 +167,6 @@ impl AgentConnection {
                 closed: false,
                 streams: Streams::default(),
                 machine: None,
-                pace_answer: None,
                 tap: None,
                 clock: ClockBounds::default(),
                 last_message: Instant::now(),
@@ -252,28 +249,15 @@ impl AgentConnection {
         }
     }
 
+    /// Lets the agent start its tap.
+    pub fn start_tap(&self, settings: tap::Settings, receiver: TapReceiver) -> PendingReply {
+        self.state().tap = Some(receiver);
+        self.send_command(AgentCommand::Serve(Service::Tap(settings)))
+    }
+
     /// Sends a command to the agent.
     pub fn send_command(&self, command: impl Into<AgentCommand>) -> PendingReply {
         let command = command.into();
-        self.request(|id| self.send(&ToHost::Execute { id, command }))
-    }
-
-    /// Lets the agent start its tap.
-    pub fn start_tap(&self, settings: &tap::Settings, receiver: TapReceiver) -> PendingReply {
-        self.state().tap = Some(receiver);
-        self.request(|id| match serde_json::to_vec(&(id, settings))? {
-            order if order.len() > proto::MAX_DATA_BYTES => Err(io::Error::other("shorten the patterns to 64 KB")),
-            order => self.send_data(proto::TAP_STREAM, &order),
-        })
-    }
-
-    /// Lets the agent start its stand-in.
-    pub fn start_stand_in(&self, settings: &stand_in::Settings) -> PendingReply {
-        self.request(|id| self.send_data(proto::STAND_IN_STREAM, &serde_json::to_vec(&(id, settings))?))
-    }
-
-    /// `send` gets the id that the answer will have.
-    fn request(&self, send: impl FnOnce(u64) -> io::Result<()>) -> PendingReply {
         let (sender, reply) = channel();
         let id = {
             let mut state = self.state();
@@ -288,7 +272,7 @@ impl AgentConnection {
             }
         };
         if let Some(id) = id
-            && let Err(error) = send(id)
+            && let Err(error) = self.send(&ToHost::Execute { id, command })
             && let Some(sender) = self.state().commands.remove(&id)
         {
             let _ = sender.send(Err(format!(
@@ -431,10 +415,9 @@ impl AgentConnection {
         let mut state = self.state();
         state.last_message = Instant::now();
         match frame {
-            Frame::Data(proto::NOTICE_STREAM, data) => state.machine = serde_json::from_slice(&data).ok(),
-            Frame::Data(proto::PACE_STREAM, data) => state.pace_answer = Some(data),
-            Frame::Data(proto::TAP_STREAM, data) => {
-                let received = state.tap.as_ref().and_then(|tap| tap.receive(&data, &state.clock));
+            Frame::Message(FromHost::Notice(notice)) => state.machine = Some(notice),
+            Frame::Message(FromHost::Found(_, finding)) => {
+                let received = state.tap.as_ref().and_then(|tap| tap.receive(*finding, &state.clock));
                 received.ok_or("the agent sent an invalid finding of its tap")?;
             }
             Frame::Data(stream, data) => match state.streams.receive(stream, &data) {
@@ -459,21 +442,9 @@ impl AgentConnection {
                 state.streams.close_stream(stream);
                 self.report_exits(&mut state, |exit| exit.log_stream == stream);
             }
-            Frame::Message(FromHost::Exited {
-                process,
-                incarnation,
-                how,
-                is_success,
-            }) => {
-                let ending = ProcessExit {
-                    host: self.host,
-                    process,
-                    incarnation,
-                    exit_reason: how,
-                    is_success,
-                    is_host_lost: false,
-                };
-                self.process_exited(&mut state, ending);
+            Frame::Message(FromHost::Exited(mut exit)) => {
+                exit.host = self.host;
+                self.process_exited(&mut state, exit.into());
             }
             Frame::Message(FromHost::Hello(_) | FromHost::Refused(_)) => {
                 return Err("the agent sent a second handshake message".into());

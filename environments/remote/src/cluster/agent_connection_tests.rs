@@ -23,7 +23,10 @@ impl Rig {
         let exits = Arc::new(ProcessExits::new(1));
         let receiver = exits.take_receiver();
         let host = ("n1".parse().unwrap(), "host n1 (a test)".to_string());
-        let log = Log::create(&dir.path().join("agent.log"), Default::default()).unwrap();
+        let log = splitbrain_host::logs::Logs::create(dir.path(), Default::default())
+            .unwrap()
+            .get_or_create("agent")
+            .unwrap();
         let connection = AgentConnection::start(host, stream, log, exits).unwrap();
         Rig {
             connection,
@@ -225,12 +228,13 @@ fn writes_wait_for_credit_until_the_process_ends() {
 fn an_exit_is_reported_after_the_complete_log() {
     let mut rig = Rig::new();
     let first_stream = rig.register_process();
-    rig.send(&FromHost::Exited {
+    rig.send(&FromHost::Exited(splitbrain_host::processes::UnexpectedExit {
+        host: "n1".parse().unwrap(),
         process: "toy".into(),
         incarnation: 1,
-        how: "exit status 3".into(),
+        exit_reason: "exit status 3".into(),
         is_success: false,
-    });
+    }));
     proto::send_data(&mut rig.agent, first_stream + 2, b"cannot go on\n").unwrap();
     rig.synchronize();
     assert!(rig.exits.try_recv().is_err());
@@ -257,6 +261,6 @@ fn clock_conversion_waits_for_the_first_heartbeat() {
     let after = raw_now();
     rig.send(&FromHost::Heartbeat { n, raw });
     let time = time.join().unwrap().unwrap();
-    let after = super::super::clock_bounds::to_i64(after);
+    let after = splitbrain_probes::to_i64(after);
     assert!((time.min..=time.max).contains(&after), "{time:?} {after}");
 }

@@ -14,6 +14,7 @@
 //! suspended. Two heartbeats can then give intervals that do not overlap. In this case, the conversion returns a wider
 //! interval that covers both.
 use splitbrain_core::Nanos;
+use splitbrain_probes::{NanosRange, to_i64};
 use std::collections::VecDeque;
 
 /// Assumed maximum drift between two clocks in parts per million. The drift of quartz clocks is below 100 ppm. The
@@ -21,39 +22,6 @@ use std::collections::VecDeque;
 const MAX_DRIFT_PPM: i64 = 500;
 /// Number of heartbeats that are stored per host.
 const MAX_READINGS: usize = 16;
-
-/// Interval between two times in nanoseconds. The interval includes both bounds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct NanosRange {
-    pub min: i64,
-    pub max: i64,
-}
-
-impl NanosRange {
-    /// Returns the shortest and the longest possible duration from `earlier` to `self`.
-    pub fn since(self, earlier: NanosRange) -> NanosRange {
-        NanosRange {
-            min: self.min - earlier.max,
-            max: self.max - earlier.min,
-        }
-    }
-
-    pub fn width(self) -> i64 {
-        self.max - self.min
-    }
-}
-
-/// Formats the interval as `30.064ms` or `30.012ms to 30.310ms`.
-impl std::fmt::Display for NanosRange {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let [min, max] = [self.min, self.max].map(|n| Nanos(u64::try_from(n).unwrap_or(0)));
-        if min == max {
-            write!(f, "{min:#}")
-        } else {
-            write!(f, "{min:#} to {max:#}")
-        }
-    }
-}
 
 /// Measurements of one host's clock (`CLOCK_MONOTONIC_RAW`).
 #[derive(Clone, Debug, Default)]
@@ -115,10 +83,6 @@ impl ClockBounds {
         let consistent = intersection.min <= intersection.max;
         Some(if consistent { intersection } else { hull })
     }
-}
-
-pub(super) fn to_i64(n: Nanos) -> i64 {
-    i64::try_from(n.0).unwrap_or(i64::MAX)
 }
 
 /// Reads `CLOCK_MONOTONIC_RAW` on the runner's machine.

@@ -1,10 +1,11 @@
 //! Checks before a run whether the hosts can inject and verify a kind of fault.
 use super::RemoteCluster;
-use super::verify::{ExpectedLink, verify};
+use super::verify::verify;
 use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::{FaultKind, Link, Name, TrafficShape};
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::network::PROBE_UDP_PORT;
+use splitbrain_probes::ExpectedLink;
 
 impl RemoteCluster {
     /// Returns the problems that prevent faults of this kind.

@@ -1,9 +1,10 @@
 //! Injects faults on links between hosts. For each fault, this module selects the host that injects the fault. It then
 //! sends test packets to verify that the fault works.
 use super::RemoteCluster;
-use super::verify::{ExpectedLink, verify};
+use super::verify::verify;
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
 use splitbrain_host::proto::AgentCommand;
+use splitbrain_probes::ExpectedLink;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Faults that the agents have set on a link, according to their replies. The actual effect of the faults is verified
@@ -42,10 +43,7 @@ impl RemoteCluster {
     pub(super) fn unblock(&self, links: &[Link]) -> Result<Vec<Proof>, String> {
         self.apply_to_links(links, LinkEnd::Receiver, AgentCommand::Unblock, |state| {
             state.blocked = false;
-            ExpectedLink::Open {
-                shape: state.shape,
-                old: TrafficShape::default(),
-            }
+            ExpectedLink::open(state.shape)
         })
     }
 

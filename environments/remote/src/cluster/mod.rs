@@ -34,13 +34,10 @@ mod heal;
 mod links;
 mod machines;
 mod names;
-mod observations;
-mod pacing;
 mod power;
 mod process_exits;
 mod process_io;
 mod reset;
-mod shape_test;
 mod shutdown;
 mod stream_state;
 mod taps;
@@ -62,7 +59,7 @@ use splitbrain_core::system::{HostLocation, Stdio};
 use splitbrain_core::{Action, ClusterLayout, FaultKind, Link, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
-use splitbrain_host::executor::HostCommand;
+use splitbrain_host::executor::{HostCommand, Service};
 use splitbrain_host::isolation::ProcessIsolation;
 use splitbrain_host::linux::threads::Latch;
 use splitbrain_host::logs::Logs;
@@ -446,35 +443,21 @@ impl HostBackend for RemoteCluster {
 
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String> {
         let _addresses = self.hold_addresses(action);
+        let on_hosts = |hosts| self.send_same(hosts, &HostCommand::of(action, &self.site));
         match action {
             Action::Kill { hosts, unsynced } if self.attachment.is_some() && !unsynced.survive_kill() => {
                 self.cut_power(hosts)
             }
-            Action::Kill { hosts, unsynced } => self.send_same(hosts, &HostCommand::Kill(*unsynced)),
             Action::Fence { host } => match &self.reset_command {
                 Some(command) => self.reset_machine(*host, command),
-                None => self.send_same(&[*host], &HostCommand::Kill(Default::default())),
+                None => on_hosts(action.hosts()),
             },
-            Action::Pause { hosts } => self.send_same(hosts, &HostCommand::Pause),
-            Action::Resume { hosts } => self.send_same(hosts, &HostCommand::Resume),
-            Action::Signal { hosts, process, signal } => self.send_same(hosts, &HostCommand::Signal(*process, *signal)),
-            Action::Disk { hosts, disk } => self.send_same(hosts, &HostCommand::Disk(*disk)),
             Action::Clock { hosts, skew } => {
                 let scopes = self.clock_scopes(hosts)?.into_iter();
                 let replies =
                     self.send_all(scopes.map(|(host, scope)| (host, HostCommand::Clock(*skew, scope).into())))?;
                 Ok(proofs_of(hosts, replies))
             }
-            Action::Impair {
-                hosts,
-                fault,
-                impairment,
-            } => self.send_same(hosts, &HostCommand::impair(*fault, impairment, &self.site)),
-            Action::Repair {
-                hosts,
-                fault,
-                impairment,
-            } => self.send_same(hosts, &HostCommand::repair(*fault, impairment)),
             Action::Block { links } => self.block(&links.to_vec()),
             Action::Unblock { links } => self.unblock(&links.to_vec()),
             Action::Shape { links, shape } => self.shape(&links.to_vec(), *shape),
@@ -484,11 +467,9 @@ impl HostBackend for RemoteCluster {
                 Action::Kill { hosts, unsynced } if self.attachment.is_some() && !unsynced.survive_kill() => {
                     self.verify_power_cut(hosts)
                 }
-                other => self.send_same(other.hosts(), &HostCommand::Verify(other.clone())),
+                other => on_hosts(other.hosts()),
             },
-            Action::Start { .. } | Action::Terminate { .. } | Action::Reconfigure { .. } => {
-                unreachable!("the live world executes this action")
-            }
+            _ => on_hosts(action.hosts()),
         }
     }
 
@@ -499,7 +480,15 @@ impl HostBackend for RemoteCluster {
     }
 
     fn pace(&self, order: PaceOrder) -> Result<Vec<PaceReport>, String> {
-        self.pace_all(order)
+        // The line of a run refers to the monotonic clock of the control process.
+        let has_own_clock = |host| self.shared_clocks.get(host).is_none_or(|with| with != "control");
+        if self.hosts.keys().any(has_own_clock) {
+            return Err("the hosts do not run on the kernel of this machine".into());
+        }
+        let command = proto::AgentCommand::Serve(Service::Pace(order));
+        let replies = self.send_all(self.hosts.keys().map(|host| (*host, command.clone())))?;
+        let reports = replies.into_values().map(|reply| reply.pace);
+        reports.collect::<Option<_>>().ok_or_else(|| "a host is down".into())
     }
 
     fn start_tap(&self, host: Name, settings: &tap::Settings, sink: FindingSink) -> Result<(), String> {
@@ -511,7 +500,10 @@ impl HostBackend for RemoteCluster {
     }
 
     fn start_stand_in(&self, host: Name, settings: &stand_in::Settings) -> Result<(), String> {
-        let reply = self.host(host)?.connection.start_stand_in(settings);
+        let reply = self
+            .host(host)?
+            .connection
+            .send_command(proto::AgentCommand::Serve(Service::StandIn(settings.clone())));
         reply.wait_for_reply(COMMAND_TIMEOUT).map(drop)
     }
 

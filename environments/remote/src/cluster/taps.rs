@@ -23,9 +23,7 @@ impl RemoteCluster {
         let has_own_clock = self.shared_clocks.get(&name).is_none_or(|with| with != "control");
         // The first write must not arrive before the first measurement of the clock.
         host.connection.await_clock()?;
-        let reply = host
-            .connection
-            .start_tap(&settings, TapReceiver { sink, has_own_clock });
+        let reply = host.connection.start_tap(settings, TapReceiver { sink, has_own_clock });
         reply.wait_for_reply(COMMAND_TIMEOUT).map(drop)
     }
 }

@@ -14,10 +14,10 @@ fn shapes_are_verified_by_their_effects() {
     for (shape, shown, want) in [
         (
             TrafficShape { delay, ..clean },
-            "the others took",
-            "before the delay, and none may be",
+            "probe arrived after 50.000ms",
+            "the delay must be at least",
         ),
-        (TrafficShape { loss_ppm: ppm, ..clean }, "probes lost", "none was lost"),
+        (TrafficShape { loss_ppm: ppm, ..clean }, "packets lost", "none was lost"),
         (
             TrafficShape {
                 corrupt_ppm: ppm,
@@ -31,7 +31,7 @@ fn shapes_are_verified_by_their_effects() {
                 duplicate_ppm: ppm,
                 ..clean
             },
-            " sent twice",
+            " duplicated",
             "none was sent twice",
         ),
         (
@@ -40,7 +40,7 @@ fn shapes_are_verified_by_their_effects() {
                 reorder_ppm: ppm,
                 ..clean
             },
-            " before the delay",
+            " reordered",
             "none was delayed",
         ),
         (
@@ -48,8 +48,8 @@ fn shapes_are_verified_by_their_effects() {
                 max_bytes_per_second: 29_000,
                 ..clean
             },
-            "14496 bytes took",
-            "and at 29000 B/s they take",
+            "1740 bytes took",
+            "at 29000 B/s",
         ),
     ] {
         let action = Action::Shape {
@@ -73,7 +73,29 @@ fn shapes_are_verified_by_their_effects() {
         shape: rare,
     }));
     assert!(
-        proofs[0].ends_with("too rare to show in 2100 probes: lost"),
+        proofs[0].ends_with("loss not checked: too rare to be detected with 2100 probes"),
         "{proofs:?}"
     );
+}
+
+#[test]
+fn each_combination_of_effects_is_proven() {
+    let links = vec![link("n1>n2")];
+    for case in 0..3_u32.pow(7) {
+        let level = |position| (case / 3_u32.pow(position) % 3) as usize;
+        let ppm = |position| [0, 20_000, 900_000][level(position)];
+        let delay = [Nanos::ZERO, Nanos::millis(1), Nanos::secs(30)][level(0)];
+        let shape = TrafficShape {
+            delay,
+            jitter: Nanos(delay.0 / 2 * level(1) as u64),
+            loss_ppm: ppm(2),
+            duplicate_ppm: ppm(3),
+            corrupt_ppm: ppm(4),
+            reorder_ppm: ppm(5),
+            max_bytes_per_second: [0, 125, 100_000_000][level(6)],
+        };
+        let links = links.clone().into();
+        let result = TestWorld::new(SimConfig::new(case.into(), hosts(2))).act(Action::Shape { links, shape });
+        assert!(result.is_ok(), "{shape:?}: {result:?}");
+    }
 }

@@ -25,6 +25,7 @@ const CRATES: &[(&str, u8, bool)] = &[
     ("workloads/fetch", 2, false),
     ("workloads/adapter", 3, false),
     ("environments/sim", 2, true),
+    ("environments/probes", 1, true),
     ("environments/host", 2, false),
     ("workloads/systems", 4, false),
     ("environments/live", 3, false),

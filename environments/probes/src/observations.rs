@@ -1,5 +1,6 @@
 //! Records the probes that were sent over one link. A *probe* is a packet that tests the link.
-use super::clock_bounds::{NanosRange, to_i64};
+use crate::range::{NanosRange, to_i64};
+use crate::sample_size::ProbeEffect;
 use splitbrain_core::Nanos;
 use std::collections::BTreeMap;
 
@@ -13,6 +14,46 @@ pub(super) struct ProbeRecord {
     pub arrivals: Vec<(Nanos, NanosRange)>,
 }
 
+/// What a link that we implement has done with its packets, including those of the tested system.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct EffectCounts {
+    /// Number of all packets.
+    pub packets: u64,
+    /// Number of packets that were dropped at random.
+    pub lost: u64,
+    /// Number of packets that were sent twice.
+    pub duplicated: u64,
+    /// Number of packets with a flipped bit.
+    pub corrupted: u64,
+    /// Number of packets that were sent without the delay.
+    pub reordered: u64,
+    /// Number of packets that had to wait.
+    pub delayed: u64,
+}
+
+impl EffectCounts {
+    pub(super) fn since(self, earlier: EffectCounts) -> EffectCounts {
+        EffectCounts {
+            packets: self.packets - earlier.packets,
+            lost: self.lost - earlier.lost,
+            duplicated: self.duplicated - earlier.duplicated,
+            corrupted: self.corrupted - earlier.corrupted,
+            reordered: self.reordered - earlier.reordered,
+            delayed: self.delayed - earlier.delayed,
+        }
+    }
+
+    pub(super) fn of(self, effect: ProbeEffect) -> u64 {
+        match effect {
+            ProbeEffect::Loss => self.lost,
+            ProbeEffect::Duplicate => self.duplicated,
+            ProbeEffect::Corrupt => self.corrupted,
+            ProbeEffect::Reorder => self.reordered,
+            ProbeEffect::Arrival | ProbeEffect::Delay | ProbeEffect::Rate => self.delayed,
+        }
+    }
+}
+
 /// All test packets (probes) of one link since the start of its test.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LinkProbes {
@@ -24,6 +65,10 @@ pub(super) struct LinkProbes {
     pub corrupted: u64,
     /// Whether enough time has passed to count missing test packets as lost.
     pub loss_timeout_passed: bool,
+    /// What the link itself has counted during this test.
+    pub effects: Option<EffectCounts>,
+    /// Time since the start of the test.
+    pub elapsed: Nanos,
 }
 
 impl LinkProbes {

@@ -1,7 +1,7 @@
 //! Checks whether a link has the requested traffic shape: its delay, loss, duplicates, corruption, reordering and
 //! rate limit. The sender of the link sends test packets, called *probes*, to the receiver.
 //!
-//! The two hosts record when each probe departed and arrived ([`super::clock_bounds`]), and how often it arrived. Each
+//! The two hosts record when each probe departed and arrived (within bounds), and how often it arrived. Each
 //! kind of fault has its own criterion:
 //!
 //! - *Loss* is proven if a probe is missing. A probe counts as missing when a later probe has arrived. On a link that
@@ -15,9 +15,12 @@
 //!   half of the injected delay. If a probe arrives too early, the check fails immediately.
 //! - A *rate limit* is proven by the time that the link needs to transmit all probes.
 //!
+//! **Links that count.** The switch and the simulator count their effects. These counts then prove the random faults,
+//! and that no other one occurs. They also prove a long delay, so that the test need not wait for its end.
+//!
 //! **End of old faults.** When the traffic shape of a link changes, the old faults must end. The test therefore also
 //! checks that no probe shows an old fault, for example loss. A *burst* is a group of probes that are sent together. A
-//! burst has so many probes that an active fault is almost always visible ([`splitbrain_host::network::sample_size`]).
+//! burst has so many probes that an active fault is almost always visible ([`crate::sample_size`]).
 //! A network can lose packets without an injected fault, so the test repeats a failed burst.
 //!
 //! Caveats:
@@ -29,17 +32,16 @@
 //!   are missing than corruption can explain. If the proof of loss needs too many probes, loss is not checked, and
 //!   the history contains a note.
 //! - If the clock difference is not known exactly enough, the test does not check whether an old delay has ended.
-use super::clock_bounds::{NanosRange, to_i64};
-use super::observations::LinkProbes;
-use splitbrain_core::{Nanos, TrafficShape};
-use splitbrain_host::network::sample_size::{
+use crate::observations::{EffectCounts, LinkProbes};
+use crate::range::{NanosRange, to_i64};
+use crate::sample_size::{
     MIN_PROBE_PAYLOAD_BYTES, MIN_PROBES, ProbeEffect, effect_probabilities, max_probes, probes_for_rate, probes_needed,
 };
-use std::time::Duration;
+use splitbrain_core::{Nanos, TrafficShape};
 
 /// Size of the IP and UDP headers of a test packet, in bytes. A rate limit may also count the Ethernet header, so the
 /// link can be slower than computed.
-const HEADERS: usize = 28;
+pub const HEADERS: usize = 28;
 /// Payload in bytes of a packet that tests corruption. Most bits of a large packet are covered by UDP's checksum.
 const CORRUPT_PAYLOAD: usize = 512;
 /// Minimum number of test packets to measure a delay. A busy host can delay one packet by chance, but rarely all
@@ -52,13 +54,17 @@ const TIMESTAMP_ERROR: i64 = 100_000;
 /// deviation is about 10^-9.
 const SIGMAS: f64 = 6.0;
 /// Maximum time that a packet needs in addition to the injected delay.
-const EXTRA_TIME: Duration = Duration::from_millis(200);
+const EXTRA_TIME: Nanos = Nanos::millis(200);
+/// Longest wait for a probe that a link has counted as delayed.
+const HELD: Nanos = Nanos::millis(250);
 
 /// Checks with test packets (probes) whether a link has the requested delay, loss and other faults.
 #[derive(Clone, Debug)]
 pub(super) struct ShapeTest {
     shape: TrafficShape,
     old: TrafficShape,
+    /// Whether the link counts its effects.
+    is_counted: bool,
     /// Requested faults that the test packets must show, for example loss.
     required: Vec<ProbeEffect>,
     /// Earlier faults of the link that must have ended.
@@ -79,7 +85,7 @@ pub(super) struct ShapeTest {
 impl ShapeTest {
     /// Creates a test for a link whose traffic shape was changed from `old` to `shape`. The test checks that the new
     /// faults occur and that the old faults have ended.
-    pub fn new(shape: TrafficShape, old: TrafficShape) -> ShapeTest {
+    pub fn new(shape: TrafficShape, old: TrafficShape, is_counted: bool) -> ShapeTest {
         let random = |s: &TrafficShape| s.loss_ppm + s.duplicate_ppm + s.corrupt_ppm + s.reorder_ppm > 0;
         // If the new traffic shape has no rate limit, the test must check that the old rate limit has ended.
         let rate = if shape.max_bytes_per_second > 0 {
@@ -97,6 +103,7 @@ impl ShapeTest {
         let mut test = ShapeTest {
             shape,
             old,
+            is_counted,
             required: Vec::new(),
             ended: Vec::new(),
             too_rare: Vec::new(),
@@ -118,7 +125,9 @@ impl ShapeTest {
 
     fn add_required(&mut self) {
         for (effect, chance) in effect_probabilities(&self.shape) {
-            let probes = if effect == ProbeEffect::Loss && self.shape.corrupt_ppm > 0 {
+            let probes = if self.is_counted {
+                probes_needed(chance, self.max_probes)
+            } else if effect == ProbeEffect::Loss && self.shape.corrupt_ppm > 0 {
                 probes_to_separate_loss(self.shape).filter(|probes| *probes <= self.max_probes)
             } else {
                 probes_needed(chance * self.visible_share(effect, &self.shape), self.max_probes)
@@ -126,7 +135,9 @@ impl ShapeTest {
             match probes {
                 // The rate limit does not apply to reordered packets, so the rate cannot be measured if the link
                 // reorders packets.
-                _ if effect == ProbeEffect::Rate && self.shape.reorder_ppm > 0 => self.too_rare.push(effect.name()),
+                _ if effect == ProbeEffect::Rate && self.shape.reorder_ppm > 0 && !self.is_counted => {
+                    self.too_rare.push(effect.name())
+                }
                 Some(probes) => {
                     self.required.push(effect);
                     self.probes = self.probes.max(probes);
@@ -177,10 +188,15 @@ impl ShapeTest {
     }
 
     /// Returns the maximum time between departure and arrival of a test packet.
-    pub fn max_flight_time(&self) -> Duration {
+    pub fn max_flight_time(&self) -> Nanos {
         let rate_time = self.rate_time(u64::from(self.probes), self.shape.max_bytes_per_second);
-        let rate_time = Duration::from_nanos(u64::try_from(rate_time).unwrap_or(0));
-        Duration::from(self.shape.delay + self.shape.jitter) + rate_time + EXTRA_TIME
+        self.shape.delay + self.shape.jitter + Nanos(rate_time.unsigned_abs()) + EXTRA_TIME
+    }
+
+    /// Whether the link has counted packets that it keeps for longer than the test waits.
+    fn is_held(&self, seen: &LinkProbes) -> bool {
+        let is_slow = self.shape.delay + self.shape.jitter > HELD || self.shape.max_bytes_per_second > 0;
+        is_slow && seen.elapsed >= HELD && seen.effects.is_some_and(|counts| counts.delayed > 0)
     }
 
     /// Returns the minimum time, in ns, that a link needs to transmit `probes` test packets. `rate` is in bytes per
@@ -197,6 +213,15 @@ impl ShapeTest {
         let arrived = seen.arrived_count(0);
         if self.shape.loss_ppm >= 1_000_000 && arrived > 0 {
             return Some("a probe arrived, but the link must lose all packets".into());
+        }
+        for (effect, ppm) in [
+            (ProbeEffect::Loss, self.shape.loss_ppm),
+            (ProbeEffect::Duplicate, self.shape.duplicate_ppm),
+            (ProbeEffect::Corrupt, self.shape.corrupt_ppm),
+        ] {
+            if ppm == 0 && seen.effects.is_some_and(|counts| counts.of(effect) > 0) {
+                return Some(format!("the link has {}, which no fault asks for", effect.name()));
+            }
         }
         let min_delay = match self.shape.reorder_ppm {
             0 => to_i64(self.shape.delay - self.shape.jitter),
@@ -258,6 +283,14 @@ impl ShapeTest {
 
     /// Whether the test packets prove that the requested fault `effect` occurs.
     fn occurs(&self, effect: ProbeEffect, seen: &LinkProbes) -> bool {
+        if let Some(counts) = seen.effects {
+            let arrivals = |least: u32| seen.arrived_count(0) >= least.into() || self.is_held(seen);
+            return match effect {
+                ProbeEffect::Arrival => arrivals(1),
+                ProbeEffect::Rate => counts.delayed > 0 && arrivals(self.rate_probes / 2),
+                _ => counts.of(effect) > 0,
+            };
+        }
         match effect {
             ProbeEffect::Arrival => seen.arrived_count(0) > 0,
             ProbeEffect::Delay => {
@@ -338,6 +371,7 @@ impl ShapeTest {
                 parts.push(format!("probe arrived after {time}"));
             }
             Some(_) => parts.push("probe arrived".to_string()),
+            None if self.is_held(seen) => parts.push(format!("probe delayed for more than {HELD}")),
             None => parts.push(format!("none of {sent} probes arrived")),
         }
         if self.shape.max_bytes_per_second > 0
@@ -346,18 +380,27 @@ impl ShapeTest {
             let bytes = seen.arrived_count(0) * (self.payload + HEADERS) as u64;
             parts.push(format!("{bytes} bytes took {time}"));
         }
-        let lost = match self.shape.corrupt_ppm {
-            0 => "lost",
-            _ => "lost or corrupted",
+        let (lost, unit) = match seen.effects {
+            Some(_) => ("lost", "packets"),
+            None if self.shape.corrupt_ppm > 0 => ("lost or corrupted", "probes"),
+            None => ("lost", "probes"),
         };
-        for (effect, count, what) in [
-            (ProbeEffect::Loss, self.lost(seen), lost),
-            (ProbeEffect::Duplicate, seen.duplicated_count(0), "duplicated"),
-            (ProbeEffect::Corrupt, self.lost(seen).min(seen.corrupted), "corrupted"),
-            (ProbeEffect::Reorder, self.reordered(seen), "reordered"),
+        let counts = seen.effects.unwrap_or_else(|| EffectCounts {
+            packets: sent as u64,
+            lost: self.lost(seen),
+            duplicated: seen.duplicated_count(0),
+            corrupted: self.lost(seen).min(seen.corrupted),
+            reordered: self.reordered(seen),
+            delayed: 0,
+        });
+        for (effect, what) in [
+            (ProbeEffect::Loss, lost),
+            (ProbeEffect::Duplicate, "duplicated"),
+            (ProbeEffect::Corrupt, "corrupted"),
+            (ProbeEffect::Reorder, "reordered"),
         ] {
             if self.required.contains(&effect) {
-                parts.push(format!("{count} of {sent} probes {what}"));
+                parts.push(format!("{} of {} {unit} {what}", counts.of(effect), counts.packets));
             }
         }
         if !self.ended.is_empty() {

@@ -1,6 +1,6 @@
 //! Tests [`ShapeTest`] with test packets (probes) on simulated links.
-use super::super::observations::ProbeRecord;
 use super::*;
+use crate::observations::ProbeRecord;
 use rand::RngExt;
 
 const CLEAN: TrafficShape = TrafficShape {
@@ -68,7 +68,7 @@ fn simulate(test: &ShapeTest, actual: TrafficShape, clock_error: i64) -> LinkPro
 /// fails the test with the error `want`.
 fn check(shape: TrafficShape, want: &str) {
     for clock_error in [0, 300_000] {
-        let test = ShapeTest::new(shape, CLEAN);
+        let test = ShapeTest::new(shape, CLEAN, false);
         let shaped = simulate(&test, shape, clock_error);
         assert_eq!(test.unexpected_effect(&shaped), None, "{shape:?}");
         assert_eq!(test.unmet_criteria(&shaped), [""; 0], "{shape:?}");
@@ -148,7 +148,7 @@ fn proves_each_effect_and_detects_its_absence() {
 
 #[test]
 fn a_clean_link_needs_one_probe() {
-    let test = ShapeTest::new(CLEAN, CLEAN);
+    let test = ShapeTest::new(CLEAN, CLEAN, false);
     assert_eq!(test.probes, 1);
     assert!(test.passed(&simulate(&test, CLEAN, 0)));
     assert_eq!(test.describe(&simulate(&test, CLEAN, 0)), "probe arrived");
@@ -184,7 +184,7 @@ fn proves_the_end_of_an_old_shape() {
         ),
     ] {
         for clock_error in [0, 300_000] {
-            let test = ShapeTest::new(CLEAN, old);
+            let test = ShapeTest::new(CLEAN, old, false);
             let clean = simulate(&test, CLEAN, clock_error);
             assert!(test.passed(&clean), "{old:?}: {:?}", test.unmet_criteria(&clean));
             assert!(test.describe(&clean).contains("no more "), "{}", test.describe(&clean));
@@ -199,7 +199,7 @@ fn proves_the_end_of_an_old_shape() {
         }
     }
     // If the clock error is large, the test does not check whether the old delay has ended.
-    let test = ShapeTest::new(CLEAN, TrafficShape { delay, ..CLEAN });
+    let test = ShapeTest::new(CLEAN, TrafficShape { delay, ..CLEAN }, false);
     assert!(test.passed(&simulate(&test, TrafficShape { delay, ..CLEAN }, 40_000_000)));
 }
 
@@ -209,7 +209,7 @@ fn rare_effects_are_reported_and_not_required() {
         loss_ppm: 1_000,
         ..CLEAN
     };
-    let test = ShapeTest::new(rare, CLEAN);
+    let test = ShapeTest::new(rare, CLEAN, false);
     let clean = simulate(&test, CLEAN, 0);
     assert!(test.passed(&clean));
     assert_eq!(
@@ -221,7 +221,7 @@ fn rare_effects_are_reported_and_not_required() {
 #[test]
 fn a_clock_error_above_the_delay_neither_proves_nor_disproves_it() {
     let delay = Nanos::millis(5);
-    let test = ShapeTest::new(TrafficShape { delay, ..CLEAN }, CLEAN);
+    let test = ShapeTest::new(TrafficShape { delay, ..CLEAN }, CLEAN, false);
     let clean = simulate(&test, CLEAN, 6_000_000);
     assert_eq!(test.unexpected_effect(&clean), None);
     assert_eq!(test.unmet_criteria(&clean), [ProbeEffect::Delay.not_observed_text()]);
@@ -235,7 +235,7 @@ fn a_later_arrival_proves_a_loss_if_the_order_is_kept() {
         loss_ppm: 300_000,
         ..CLEAN
     };
-    let test = ShapeTest::new(shape, CLEAN);
+    let test = ShapeTest::new(shape, CLEAN, false);
     let mut seen = simulate(&test, shape, 0);
     seen.loss_timeout_passed = false;
     assert!(test.passed(&seen), "{:?}", test.unmet_criteria(&seen));
@@ -244,7 +244,7 @@ fn a_later_arrival_proves_a_loss_if_the_order_is_kept() {
         jitter: Nanos::millis(2),
         ..shape
     };
-    let test = ShapeTest::new(jitter, CLEAN);
+    let test = ShapeTest::new(jitter, CLEAN, false);
     let mut seen = simulate(&test, jitter, 0);
     seen.loss_timeout_passed = false;
     assert_eq!(test.unmet_criteria(&seen), [ProbeEffect::Loss.not_observed_text()]);
@@ -260,7 +260,7 @@ fn separates_loss_from_corruption() {
         ..CLEAN
     };
     let both = shape(300_000, 300_000);
-    let test = ShapeTest::new(both, CLEAN);
+    let test = ShapeTest::new(both, CLEAN, false);
     assert!(test.passed(&simulate(&test, both, 0)));
     // The receiver's counter of corrupted packets includes packets of other links.
     let mut corrupted = simulate(&test, shape(0, 300_000), 0);
@@ -270,7 +270,7 @@ fn separates_loss_from_corruption() {
     both_seen.corrupted += 1_000;
     assert!(test.passed(&both_seen));
     let low = shape(50_000, 50_000);
-    let test = ShapeTest::new(low, CLEAN);
+    let test = ShapeTest::new(low, CLEAN, false);
     let corrupted = simulate(&test, shape(0, 50_000), 0);
     assert!(test.passed(&corrupted));
     let description = test.describe(&corrupted);
