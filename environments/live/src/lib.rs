@@ -39,10 +39,11 @@ use mailbox::{Item, Mailbox};
 use splitbrain_core::calendar::{Skip, Tick};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::speed::{Pacing, SpeedReport};
+use splitbrain_core::system::Stdio;
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Action, ClusterLayout, Name, Nanos, Op, ProcessSpec, World, WorldEvent};
 use splitbrain_host::backend::HostBackend;
-use splitbrain_host::linux::threads::spawn_named;
+use splitbrain_host::linux::threads::{SpawnedThreads, spawn_named};
 use splitbrain_host::load::{SchedulingDelayMeter, is_crowded};
 use start_log::StartLog;
 use std::cell::Cell;
@@ -118,6 +119,8 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Executes actions until the world ends.
 fn execute_actions(mut machine: Machine, inbox: &Receiver<Order>, secrets: &Secrets) {
+    // Time does not jump while an action is open.
+    SpawnedThreads::leave();
     for Order { id, action, targets } in inbox {
         // Errors and proofs can contain the names of processes and files.
         let mut result = machine
@@ -150,8 +153,12 @@ impl LiveWorld {
     ) -> Result<LiveWorld> {
         let clock = Clock::start();
         let mailbox = Arc::new(Mailbox::default());
-        let time_skipper =
-            pacing.map(|pacing| TimeSkipper::start(backend.clone(), (clock.clone(), mailbox.clone()), pacing, servers));
+        let time_skipper = pacing.map(|pacing| {
+            let mut skipper = TimeSkipper::start(backend.clone(), (clock.clone(), mailbox.clone()), pacing, servers);
+            let candidates = processes.iter().filter(|process| process.stdio == Stdio::Protocol);
+            skipper.starting = candidates.map(|process| process.host).collect();
+            skipper
+        });
         let start_log = Arc::<Mutex<StartLog>>::default();
         for process in &processes {
             let log = backend.logs().log_for_process(process.host, &process.name)?;
@@ -393,9 +400,9 @@ impl World for LiveWorld {
         self.mailbox.scripts().release(began);
         loop {
             let item = self.next_item(until, began)?;
-            if let (WorldEvent::ActionCompleted { .. }, Some(skipper)) = (&item.event, &mut self.time_skipper) {
-                skipper.end_action();
-            }
+            self.time_skipper
+                .iter_mut()
+                .for_each(|skipper| skipper.note_event(&item.event));
             if !self.is_stale(&item) {
                 return Some((
                     self.stamp(item.received_at),

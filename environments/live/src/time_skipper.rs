@@ -8,17 +8,18 @@
 //! of the control process that read the hosts must sleep too, or an event would get the time after the jump.
 //!
 //! **Several pacers.** A message can pass from a host that is not read yet to one that was. Two looks in a row must
-//! therefore show the same processor times. All hosts then set their clocks before any of them ends a wait.
+//! therefore show the same processor times. All hosts then set their clocks before any of them ends a wait. If the
+//! jumps do not pay for these looks, the run keeps real time for a while.
 use crate::clock::Clock;
 use crate::conditions::ActiveFaults;
 use crate::mailbox::Mailbox;
 use splitbrain_core::calendar::Skip;
 use splitbrain_core::speed::{Pacing, Speed, SpeedReport};
-use splitbrain_core::{Action, Name, Nanos};
+use splitbrain_core::{Action, Name, Nanos, UnsolicitedEvent, WorldEvent};
 use splitbrain_host::backend::HostBackend;
 use splitbrain_host::clock::pace::{Conditions, PaceOrder, PaceReport, TimeLine, Window};
 use splitbrain_host::linux::threads::SpawnedThreads;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -32,6 +33,13 @@ const FRESH: Duration = Duration::from_millis(20);
 const PAUSE: [Duration; 2] = [Duration::from_micros(20), Duration::from_millis(20)];
 /// Real time after which the steps of a schedule no longer wait for programs that are always busy.
 const MAX_SKIP_WAIT: Duration = Duration::from_secs(120);
+/// Real time for which the first jump waits until all hosts are ready. A program that starts after a jump stops at each
+/// look at a file, which doubles the cost of its start.
+const START_PATIENCE: Duration = Duration::from_secs(2);
+/// With several pacers, a look is costly. Looks may take this much more real time than their jumps have saved.
+const ALLOWANCE: Duration = Duration::from_millis(100);
+/// Longest real time for which the looks rest after they have used up their allowance.
+const MAX_REST: Duration = Duration::from_secs(4);
 /// Real time from which a run says what has kept it from jumping.
 const NOTABLE: Duration = Duration::from_secs(3);
 
@@ -48,6 +56,8 @@ pub(crate) struct TimeSkipper {
     spawned_threads: SpawnedThreads,
     pub pacing: Pacing,
     pub is_allowed: bool,
+    /// The hosts that have never been ready.
+    pub starting: BTreeSet<Name>,
     faults: ActiveFaults,
     /// What the hosts were told last. `None` after an action, which may have started a pacer.
     told: Option<Conditions>,
@@ -56,6 +66,11 @@ pub(crate) struct TimeSkipper {
     /// The processor times of the last look. `None` if it has shown work.
     activity: Option<Vec<i64>>,
     has_several_pacers: bool,
+    /// What is left of the allowance for looks.
+    allowance: Duration,
+    rests_until: Instant,
+    /// Real time at which the jumps had last paid for the looks.
+    paid: Instant,
     /// Whether the runner has sent a request since the last look.
     has_sent: bool,
     began: Instant,
@@ -95,11 +110,15 @@ impl TimeSkipper {
             spawned_threads: SpawnedThreads::own(),
             pacing,
             is_allowed: false,
+            starting: BTreeSet::new(),
             told: None,
             open_actions: 0,
             idle_state: None,
             activity: None,
             has_several_pacers: false,
+            allowance: ALLOWANCE,
+            rests_until: now,
+            paid: now,
             has_sent: false,
             began: now,
             slept: now,
@@ -121,12 +140,14 @@ impl TimeSkipper {
 
     /// Returns the answers of all pacers, or `None` if one of them has met an obstacle.
     fn ask(&mut self, order: PaceOrder) -> Option<Vec<PaceReport>> {
+        let began = Instant::now();
         let answers = self.backend.pace(order).and_then(|reports| {
             match reports.iter().find_map(|report| report.obstacle.clone()) {
                 Some(why) => Err(why),
                 None => Ok(reports),
             }
         });
+        self.allowance = self.allowance.saturating_sub(began.elapsed());
         let masked = |why: &String| self.backend.logs().secrets_to_mask().mask(why);
         self.obstacle = self.obstacle.take().or(answers.as_ref().err().map(masked));
         answers.ok()
@@ -147,8 +168,16 @@ impl TimeSkipper {
         self.told = None;
     }
 
-    pub fn end_action(&mut self) {
-        self.open_actions -= 1;
+    /// Notes the end of an action, or of the start of a host.
+    pub fn note_event(&mut self, event: &WorldEvent) {
+        match event {
+            WorldEvent::ActionCompleted { .. } => self.open_actions -= 1,
+            WorldEvent::EventReported {
+                host,
+                what: UnsolicitedEvent::Ready,
+            } => _ = self.starting.remove(host),
+            _ => return,
+        }
         self.looked = Instant::now();
     }
 
@@ -219,10 +248,28 @@ impl TimeSkipper {
         if !self.is_allowed || self.pacing.speed == Speed::REAL || self.open_actions > 0 || self.obstacle.is_some() {
             return Duration::MAX;
         }
+        if !self.starting.is_empty()
+            && let Some(rest) = START_PATIENCE.checked_sub(self.began.elapsed())
+        {
+            return rest;
+        }
         if let Some(why) = self.faults.needs_real_time() {
             let elapsed = std::mem::replace(&mut self.looked, Instant::now()).elapsed();
             *self.busy.entry(why.into()).or_default() += elapsed;
             return Duration::MAX;
+        }
+        if self.has_several_pacers && self.allowance.is_zero() {
+            self.allowance = ALLOWANCE;
+            let rest = (self.paid.elapsed() / 2).min(MAX_REST);
+            self.rests_until = Instant::now() + rest;
+            self.looked = self.rests_until;
+            *self
+                .busy
+                .entry("timers that are too close for a look at all containers".into())
+                .or_default() += rest;
+        }
+        if let Some(rest) = self.rests_until.checked_duration_since(Instant::now()) {
+            return rest;
         }
         let Some(next) = self.find_lull() else {
             return (self.idle.elapsed() / 8).clamp(PAUSE[0], PAUSE[1]);
@@ -244,6 +291,10 @@ impl TimeSkipper {
         }
         self.clock.jump(jump);
         self.skipped += jump;
+        self.allowance = (self.allowance + Duration::from(jump)).min(ALLOWANCE * 10);
+        if self.allowance > ALLOWANCE {
+            self.paid = Instant::now();
+        }
         self.release();
         Duration::ZERO
     }
