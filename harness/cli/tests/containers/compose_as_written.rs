@@ -358,3 +358,29 @@ x-splitbrain:
     let of_attached = log(&bench, "attached", "app-candidate");
     assert!(of_attached.contains("leader /etc/returned"), "{of_attached}");
 }
+
+const NEVER_HEALTHY: &str = "
+services:
+  db: { image: IMAGE, command: sleep 600, healthcheck: { test: 'false', retries: 100 } }
+  app: { image: IMAGE, command: sleep 600, scale: 2, depends_on: { db: { condition: service_healthy } } }
+";
+
+#[test]
+fn a_start_that_waits_says_for_what_and_can_be_interrupted() {
+    let _turn = one_docker_run();
+    let bench = Bench::new();
+    let plan = "compose = { file = 'compose.yaml', candidates = 'app' }\ndocker.base-image = 'IMAGE'
+                deploy.candidate.observe.elected = 'won'";
+    write(&bench, &[("compose.yaml", NEVER_HEALTHY), ("plan.toml", plan)]);
+    let notes = bench.dir.path().join("notes");
+    let mut command = bench.command("run plan.toml");
+    let mut control = command.stderr(std::fs::File::create(&notes).unwrap()).spawn().unwrap();
+    eventually("a note", Duration::from_secs(180), || {
+        let notes = std::fs::read_to_string(&notes).unwrap();
+        let is_named = notes.contains("waiting for the service db to become healthy");
+        is_named.then_some(()).ok_or(notes)
+    });
+    sh("kill", &["-INT", &control.id().to_string()]);
+    assert_eq!(control.wait().unwrap().code(), Some(130));
+    assert_eq!(nothing_is_left(control.id()), Ok(()));
+}

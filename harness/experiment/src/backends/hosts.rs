@@ -420,10 +420,16 @@ pub fn start_project(launch: &RunStartInput) -> Result<StartedProject, Error> {
         holds_streams: launch.holds_streams(),
     };
     let stand_in = outside::settings(launch.plan)?;
-    let project = match launch.pacing() {
-        Some(_) => RunningProject::start_paced(&config, settings, sidecars, &tapped, stand_in.as_ref())?,
-        None => RunningProject::start(&config, settings, sidecars, &tapped, stand_in.as_ref(), false)?,
-    };
+    let cancellation = &launch.harness.cancellation;
+    let was_interrupted = || cancellation.was_interrupted();
+    let project = RunningProject::start(
+        &config,
+        settings,
+        sidecars,
+        &tapped,
+        stand_in.as_ref(),
+        &was_interrupted,
+    )?;
     Ok(StartedProject {
         jobs: project.jobs().to_vec(),
         start_run: Box::new(|launch| {

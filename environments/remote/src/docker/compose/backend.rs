@@ -190,19 +190,21 @@ impl UserContainers for ComposeHosts {
 
     fn pace(&self, order: PaceOrder) -> Result<Vec<PaceReport>, String> {
         self.obstacle_to_speed.clone().map_or(Ok(()), Err)?;
-        // Each order passes through the engine, so all go at once. `None` stands for the agents.
-        let receivers: Vec<_> = self.hosts.iter().map(Some).chain([None]).collect();
-        let answers = map_concurrently(&receivers, |receiver| match receiver {
-            Some((name, host)) => {
-                let report = host.lock().expect("the mutex is not poisoned").pace(&order);
-                Ok(report
-                    .map_err(|error| format!("{name}: {error:#}"))?
-                    .into_iter()
-                    .collect())
-            }
-            None => self.cluster.pace(order.clone()),
-        });
-        Ok(answers.into_iter().collect::<Result<Vec<Vec<_>>, String>>()?.concat())
+        // Each order passes through the engine, so all leave before the first answer is awaited.
+        let hosts = self
+            .hosts
+            .iter()
+            .map(|(name, host)| (name, host.lock().expect("the mutex is not poisoned")));
+        let mut hosts: Vec<_> = hosts.collect();
+        hosts.iter_mut().for_each(|(_, host)| host.order_pacer(&order));
+        let of_agents = self.cluster.pace(order);
+        let answers = hosts
+            .iter_mut()
+            .map(|(name, host)| host.await_pacer().map_err(|error| format!("{name}: {error:#}")));
+        // Each answer must be read, also after an error.
+        let answers: Vec<_> = answers.collect();
+        let of_containers = answers.into_iter().filter_map(Result::transpose);
+        of_containers.chain(of_agents?.into_iter().map(Ok)).collect()
     }
 
     fn refusals(&self) -> Option<Receiver<Refusal>> {

@@ -3,24 +3,27 @@ use super::files;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use splitbrain_core::compose::Compose;
-use splitbrain_host::linux::child::output_within;
+use splitbrain_host::linux::threads::spawn_named;
 use splitbrain_host::processes::tree::ProcStat;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 pub(super) const REMEDY: &str = "install the plugin `docker compose`, or put the program docker-compose in PATH";
 /// Number of lines of Compose's standard error in an error message. The earlier lines show the progress.
 const ERROR_LINES: usize = 2;
-/// Time in which `up` must have started all containers.
-const MAX_UP_WAIT: Duration = Duration::from_secs(600);
+/// Time between two questions whether a start goes on.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct ComposeCommand<'a> {
     words: &'static [&'static str],
     pub version: String,
-    settings: &'a Compose,
+    pub settings: &'a Compose,
+    /// Is called while a subcommand runs. Its error ends the subcommand.
+    pub watch: &'a dyn Fn() -> Result<()>,
 }
 
 impl<'a> ComposeCommand<'a> {
@@ -44,6 +47,7 @@ impl<'a> ComposeCommand<'a> {
             words,
             version,
             settings,
+            watch: &|| Ok(()),
         })
     }
 
@@ -95,12 +99,7 @@ impl<'a> ComposeCommand<'a> {
         let mut child = command.spawn().context("failed to start Docker Compose")?;
         // If Compose ends without reading its input, its exit status tells why.
         let _ = child.stdin.take().expect("the stream is piped").write_all(input);
-        let output = match arguments[0] {
-            "up" => output_of_up(child)?,
-            _ => child
-                .wait_with_output()
-                .context("failed to read the output of Docker Compose")?,
-        };
+        let output = self.await_output(child)?;
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
             let lines: Vec<_> = errors.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -113,14 +112,18 @@ impl<'a> ComposeCommand<'a> {
         }
         Ok(output.stdout)
     }
-}
 
-fn output_of_up(child: Child) -> Result<Output> {
-    let process = ProcStat::from_pid(child.id().cast_signed())?.process_identity();
-    let output = output_within(child, Vec::new(), MAX_UP_WAIT);
-    let Some(output) = output.context("failed to read the output of Docker Compose")? else {
-        process.signal(nix::sys::signal::SIGKILL)?;
-        bail!("a service has waited for its dependencies for {MAX_UP_WAIT:?}: check the project with Compose alone");
-    };
-    Ok(output)
+    fn await_output(&self, child: Child) -> Result<Output> {
+        let process = ProcStat::from_pid(child.id().cast_signed())?.process_identity();
+        let (sender, output) = channel();
+        spawn_named("compose", move || drop(sender.send(child.wait_with_output())))?;
+        loop {
+            if let Ok(output) = output.recv_timeout(POLL_INTERVAL) {
+                return output.context("failed to read the output of Docker Compose");
+            } else if let Err(error) = (self.watch)() {
+                process.signal(nix::sys::signal::SIGKILL)?;
+                return Err(error);
+            }
+        }
+    }
 }

@@ -81,8 +81,18 @@ impl Host {
         Host { clocks, line, ..self }
     }
 
-    /// Passes an order to the pacer of the container. Returns `None` if the container does not run.
-    pub fn pace(&mut self, order: &PaceOrder) -> Result<Option<PaceReport>> {
+    /// Passes an order to the pacer of the container. [`Host::await_pacer`] must follow.
+    pub fn order_pacer(&mut self, order: &PaceOrder) {
+        if let (Some(own), PaceOrder::Follow(line) | PaceOrder::Look(line)) = (&mut self.line, order) {
+            *own = *line;
+        }
+        if self.line.is_some() && self.companions.is_empty() {
+            self.clocks.iter_mut().for_each(|clocks| clocks.order(order));
+        }
+    }
+
+    /// Returns the answer of the pacer, or `None` if the container does not run.
+    pub fn await_pacer(&mut self) -> Result<Option<PaceReport>> {
         ensure!(
             self.line.is_some(),
             "the container has started without the tracer for skipped time"
@@ -91,15 +101,7 @@ impl Host {
             self.companions.is_empty(),
             "it has several containers, and only one can be traced"
         );
-        if let PaceOrder::Follow(line) | PaceOrder::Look(line) = order {
-            self.line = Some(*line);
-        }
-        match self
-            .clocks
-            .as_mut()
-            .map(|clocks| clocks.pace(&self.run, order))
-            .transpose()
-        {
+        match self.clocks.as_mut().map(|clocks| clocks.answer(&self.run)).transpose() {
             Ok(answer) => answer.transpose().map_err(anyhow::Error::msg),
             Err(error) => {
                 self.clocks = None;

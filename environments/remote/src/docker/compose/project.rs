@@ -188,7 +188,7 @@ impl Project {
             .any(|idle| command.trim_end().ends_with(idle))
     }
 
-    fn is_awaited(&self, service: &str, condition: &str) -> bool {
+    pub(super) fn is_awaited(&self, service: &str, condition: &str) -> bool {
         entries(&self.0["services"]).any(|(_, other)| other["depends_on"][service]["condition"] == condition)
     }
 

@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A copy of a project whose containers run. Dropping this value removes it.
 pub struct RunningProject {
@@ -65,27 +65,9 @@ impl RunningProject {
         Ok(project)
     }
 
-    /// Like [`RunningProject::start`], for a run whose time is faster. If the containers cannot be traced, the project
-    /// starts again as it is.
-    pub fn start_paced(
-        config: &HostBackendConfig,
-        settings: &Compose,
-        sidecars: &environment::Docker,
-        tapped: &Tapped,
-        stand_in: Option<&stand_in::Settings>,
-    ) -> Result<Self> {
-        match RunningProject::start(config, settings, sidecars, tapped, stand_in, true) {
-            Err(error) if error.is::<Obstacle>() => Ok(RunningProject {
-                obstacle_to_speed: Some(error.to_string()),
-                ..RunningProject::start(config, settings, sidecars, tapped, stand_in, false)?
-            }),
-            started => started,
-        }
-    }
-
     /// Starts a copy of the project, and waits until it is healthy and its jobs have ended. `sidecars` selects the
-    /// image of the agents. With `has_gates`, pacers trace the containers. The packets of the hosts `tapped` are kept
-    /// for their taps.
+    /// image of the agents. The packets of the hosts `tapped` are kept for their taps. If the run skips time, but the
+    /// containers cannot be traced, the project starts again as it is.
     ///
     /// # Errors
     /// Returns an error if the project does not start. Everything that was created is then removed.
@@ -95,7 +77,32 @@ impl RunningProject {
         sidecars: &environment::Docker,
         tapped: &Tapped,
         stand_in: Option<&stand_in::Settings>,
+        was_interrupted: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Self> {
+        let goes_on = || {
+            ensure!(!was_interrupted(), "the start of the project was interrupted");
+            Ok(())
+        };
+        let start =
+            |has_gates| RunningProject::start_once(config, settings, sidecars, tapped, stand_in, has_gates, &goes_on);
+        match start(config.skips_time) {
+            Err(error) if error.is::<Obstacle>() => Ok(RunningProject {
+                obstacle_to_speed: Some(error.to_string()),
+                ..start(false)?
+            }),
+            started => started,
+        }
+    }
+
+    /// With `has_gates`, pacers trace the containers.
+    fn start_once(
+        config: &HostBackendConfig,
+        settings: &Compose,
+        sidecars: &environment::Docker,
+        tapped: &Tapped,
+        stand_in: Option<&stand_in::Settings>,
         has_gates: bool,
+        goes_on: &(dyn Fn() -> Result<()> + Sync),
     ) -> Result<Self> {
         let engine = Engine::connect()?;
         let mut project = RunningProject::check(settings)?;
@@ -106,7 +113,8 @@ impl RunningProject {
         outside::check(&project.0, settings, stand_in)?;
         // An error is ignored, because old projects do not affect this run.
         let _ = cleanup::heal(&engine, Scope::EndedRuns);
-        let compose = ComposeCommand::find(settings)?;
+        let mut compose = ComposeCommand::find(settings)?;
+        compose.watch = goes_on;
         if project.needs_build() {
             splitbrain_host::stderr_note!("building the images of {}", settings.file);
             compose.on_files(&["build"])?;
@@ -114,7 +122,7 @@ impl RunningProject {
         let run = ContainerRun::begin(engine, config, sidecars)?;
         let name = project_name(&run.id);
         let program = run.agent_path(&config.program)?;
-        let (model, network) = create(&run, &mut project, settings, &program, stand_in, has_gates)?;
+        let (model, network) = create(&run, &mut project, &compose, &program, stand_in, has_gates)?;
         let gatekeeper = |container: &ComposeContainer| {
             let host = container.host;
             let container = container_of(&name, container.host);
@@ -141,6 +149,7 @@ impl RunningProject {
             project: &project,
             settings,
             name: &name,
+            goes_on,
         };
         let mut border = None;
         let mut up = || {
@@ -155,6 +164,10 @@ impl RunningProject {
                 outside::start(&run, &config.program, &model, &sidecars, stand_in)?;
             }
             tapped.start(&run, &program)?;
+            let began = Instant::now();
+            let watch = || startup.watch_up(&containers, began);
+            let mut compose = ComposeCommand::find(settings)?;
+            compose.watch = &watch;
             compose.on_model(&model, &["up", "--detach"])?;
             let ended = startup.settle(&containers)?;
             Ok((
@@ -310,11 +323,12 @@ impl RunningProject {
 fn create(
     run: &ContainerRun,
     project: &mut Project,
-    settings: &Compose,
+    compose: &ComposeCommand,
     program: &str,
     stand_in: Option<&stand_in::Settings>,
     has_gates: bool,
 ) -> Result<(Value, String)> {
+    let settings = compose.settings;
     let (moves, _turn) = subnets::make_room(&mut project.0, &run.engine)?;
     for subnets::Move { old, new } in &moves {
         note_once(format!(
@@ -335,7 +349,7 @@ fn create(
         let networks = border::close(&mut model);
         border::add(&mut model, &networks, run, inputs.program_folder);
     }
-    let compose = ComposeCommand::find(settings)?;
+    startup::hasten_health_checks(&mut model);
     let plain = model.clone();
     let inspect = |name: &str| {
         run.engine

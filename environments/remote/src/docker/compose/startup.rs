@@ -2,16 +2,20 @@
 //!
 //! `up --wait` fails when a job ends that no service awaits, and does not let a restart policy act. No key marks such a
 //! job. A service that may be one therefore gets some time to end, unless it listens on a port.
+use super::command::POLL_INTERVAL;
+use super::json::{entries_mut, text};
 use super::model::{HOST_LABEL, SERVICE_LABEL, container_of, sidecar_of};
 use super::project::Project;
 use crate::docker::container_run::ContainerRun;
 use crate::docker::engine::label_filter;
 use crate::labels::RUN;
 use crate::notes::note_once;
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use bollard::models::HealthStatusEnum;
 use bollard::query_parameters::ListContainersOptions;
+use serde_json::{Value, json};
 use splitbrain_core::Name;
+use splitbrain_core::Nanos;
 use splitbrain_core::compose::Compose;
 use splitbrain_host::linux::threads::map_concurrently;
 use std::time::{Duration, Instant};
@@ -21,7 +25,35 @@ const MAX_WAIT: Duration = Duration::from_secs(300);
 /// Time after which a service that has neither ended nor opened a port counts as lasting. It begins anew whenever
 /// another container gets ready, because a job waits for its servers.
 const MAX_JOB_WAIT: Duration = Duration::from_secs(20);
+/// Time in which `up` must have started all containers.
+const MAX_UP_WAIT: Duration = Duration::from_secs(600);
 const NOTE_AFTER: Duration = Duration::from_secs(5);
+/// Longest time between two health checks in the copy.
+const HEALTH_INTERVAL: Nanos = Nanos::secs(2);
+
+/// Lets the health checks run more often, because the engine waits for a whole interval before the first one. A service
+/// has as much time as before to pass.
+pub(super) fn hasten_health_checks(model: &mut Value) {
+    for (_, service) in entries_mut(model, "services") {
+        let Some(check) = service
+            .get_mut("healthcheck")
+            .filter(|check| check.get("test").is_some())
+        else {
+            continue;
+        };
+        // The defaults are those of the engine.
+        let interval = check
+            .get("interval")
+            .map_or(Ok(Nanos::secs(30)), |time| text(time).parse());
+        if let Ok(interval) = interval
+            && interval > HEALTH_INTERVAL
+        {
+            let retries = check["retries"].as_u64().unwrap_or(3);
+            check["retries"] = json!(retries.saturating_mul(interval.0.div_ceil(HEALTH_INTERVAL.0)));
+            check["interval"] = json!(HEALTH_INTERVAL.to_string());
+        }
+    }
+}
 
 /// A container of the user in the copy.
 pub(super) struct Container {
@@ -71,9 +103,31 @@ pub(super) struct Startup<'a> {
     pub settings: &'a Compose,
     /// Name of the copy.
     pub name: &'a str,
+    /// Fails if the user has interrupted the run.
+    pub goes_on: &'a (dyn Fn() -> Result<()> + Sync),
 }
 
 impl Startup<'_> {
+    /// Says which dependencies `up` waits for. Fails if it must end.
+    pub fn watch_up(&self, containers: &[Container], began: Instant) -> Result<()> {
+        ensure!(
+            began.elapsed() < MAX_UP_WAIT,
+            "a service has waited for its dependencies for {MAX_UP_WAIT:?}: check the project with Compose alone"
+        );
+        if began.elapsed() > NOTE_AFTER {
+            for container in containers {
+                let service = &container.service;
+                let is_awaited = self.project.is_awaited(service, "service_completed_successfully");
+                match self.progress(container, false) {
+                    Ok(Progress::Pending(goal)) => note_wait(service, goal),
+                    Ok(Progress::Running) if is_awaited => note_wait(service, "end"),
+                    _ => {}
+                }
+            }
+        }
+        (self.goes_on)()
+    }
+
     /// Waits for all containers. Returns those that have ended.
     pub fn settle<'c>(&self, containers: &'c [Container]) -> Result<Vec<&'c Container>> {
         let began = Instant::now();
@@ -102,7 +156,7 @@ impl Startup<'_> {
                     Progress::Pending(goal) => {
                         is_settled = false;
                         if began.elapsed() > NOTE_AFTER {
-                            note_once(format!("waiting for the service {service} to {goal}"));
+                            note_wait(service, goal);
                         }
                     }
                 }
@@ -110,7 +164,8 @@ impl Startup<'_> {
             if is_settled {
                 return Ok(ended);
             }
-            std::thread::sleep(Duration::from_millis(200));
+            (self.goes_on)()?;
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -166,6 +221,10 @@ impl Startup<'_> {
     }
 }
 
+fn note_wait(service: &str, goal: &str) {
+    note_once(format!("waiting for the service {service} to {goal}"));
+}
+
 /// Reads socket tables (proc_net(5)). The state 0A is a listening TCP socket, and 07 an unconnected UDP socket. The
 /// name server of the engine has the address 127.0.0.11, and the ports of clients are 32768 and higher.
 fn has_listener(tables: &str) -> bool {
@@ -182,6 +241,30 @@ fn has_listener(tables: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_health_check_runs_sooner_and_may_fail_for_as_long() {
+        for (own, interval, retries) in [
+            (json!({"test": ["CMD", "t"]}), json!("2s"), json!(45)),
+            (
+                json!({"test": ["CMD", "t"], "interval": "1m30s", "retries": 2}),
+                json!("2s"),
+                json!(90),
+            ),
+            (
+                json!({"test": ["CMD", "t"], "interval": "1s"}),
+                json!("1s"),
+                Value::Null,
+            ),
+            // The image has the rest of this check.
+            (json!({"retries": 2}), Value::Null, json!(2)),
+        ] {
+            let mut model = json!({"services": {"db": {"healthcheck": own}}});
+            hasten_health_checks(&mut model);
+            let check = &model["services"]["db"]["healthcheck"];
+            assert_eq!([&check["interval"], &check["retries"]], [&interval, &retries]);
+        }
+    }
 
     #[test]
     fn only_the_socket_of_a_server_counts() {

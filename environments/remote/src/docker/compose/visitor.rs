@@ -129,19 +129,32 @@ pub(super) struct Clocks {
 
 impl Clocks {
     pub fn send(&mut self, run: &ContainerRun, command: &HostCommand) -> Result<Vec<Proof>> {
-        self.ask::<Result<_, String>>(run, command)?.map_err(anyhow::Error::msg)
+        self.order(command);
+        self.answer(run)?.map_err(anyhow::Error::msg)
     }
 
     /// The outer error says that the connection has ended.
     pub fn pace(&mut self, run: &ContainerRun, order: &PaceOrder) -> Result<Result<PaceReport, String>> {
-        self.ask(run, order)
+        self.order(order);
+        self.answer(run)
     }
 
-    /// The engine can keep the stream open after the end of the container.
-    fn ask<T: DeserializeOwned>(&mut self, run: &ContainerRun, command: &impl serde::Serialize) -> Result<T> {
+    /// Sends a command. A failure shows in the wait for its answer.
+    pub fn order(&mut self, command: &impl serde::Serialize) {
+        let _ = self.stream.get_mut().write_all(
+            format!(
+                "{}
+",
+                serde_json::json!(command)
+            )
+            .as_bytes(),
+        );
+    }
+
+    /// Waits for the answer to the last command. The engine can keep the stream open after the end of the container.
+    pub fn answer<T: DeserializeOwned>(&mut self, run: &ContainerRun) -> Result<Result<T, String>> {
         let mut line = Vec::new();
         let deadline = Instant::now() + MAX_WAIT;
-        writeln!(self.stream.get_mut(), "{}", serde_json::to_string(command)?)?;
         while let Err(error) = self.stream.read_until(b'\n', &mut line) {
             ensure!(
                 error.kind() == ErrorKind::WouldBlock && Instant::now() < deadline,
