@@ -2,6 +2,7 @@
 //!
 //! No filter stops these calls, because most have no timeout. Once a process has set one, the pacer asks the kernel
 //! what its sleeping threads wait for (proc_pid_syscall(5)), and reads the option from a copy of the descriptor.
+use super::calls::Call;
 use crate::linux::tree::{copy_descriptor, read_proc};
 use socket2::Socket;
 use std::time::Duration;
@@ -29,24 +30,28 @@ pub(super) fn is_on_socket(number: libc::c_long) -> bool {
     RECEIVING.contains(&number) || SENDING.contains(&number)
 }
 
+/// Returns the call in which a thread sleeps, or `None` if it runs. Outside a call, the number is -1.
+pub(super) fn current_call(pid: i32, tid: i32) -> Option<Call> {
+    let text = read_proc(format!("/proc/{pid}/task/{tid}/syscall")).unwrap_or_default();
+    let mut words = text.split_whitespace();
+    let number = words.next().map_or(Some(-1), |word| word.parse().ok())?;
+    let arguments: Vec<_> = words
+        .filter_map(|word| u64::from_str_radix(word.get(2..)?, 16).ok())
+        .collect();
+    Some(Call::new(number, &arguments))
+}
+
 /// Returns the timeout of the call in which a thread sleeps, and the error with which it ends. Fails if the thread
 /// runs, or if the socket cannot be examined.
 pub(super) fn socket_timeout(pid: i32, tid: i32) -> std::io::Result<Option<(Duration, i32)>> {
-    let text = read_proc(format!("/proc/{pid}/task/{tid}/syscall")).unwrap_or_default();
-    if text.starts_with("running") {
-        return Err(std::io::ErrorKind::WouldBlock.into());
-    }
-    let mut words = text.split(' ');
-    let number = words.next().and_then(|word| word.parse().ok()).unwrap_or(-1);
+    let call = current_call(pid, tid).ok_or(std::io::ErrorKind::WouldBlock)?;
+    let number = call.number;
     let read_option = match (RECEIVING.contains(&number), SENDING.contains(&number)) {
         (true, _) => Socket::read_timeout,
         (_, true) => Socket::write_timeout,
         _ => return Ok(None),
     };
-    let descriptor = words
-        .next()
-        .and_then(|word| u64::from_str_radix(word.get(2..)?, 16).ok());
-    let Some(copy) = copy_descriptor(pid, descriptor.map_or(-1, |number| number as i32))? else {
+    let Some(copy) = copy_descriptor(pid, call.int(0))? else {
         return Ok(None);
     };
     let error = match number {

@@ -6,6 +6,9 @@ use crate::linux::ptrace::interrupt;
 use splitbrain_core::Name;
 use std::collections::BTreeMap;
 
+/// Nanoseconds after which the pacer asks again whether a running thread has left its wait.
+const RETRY: i64 = 1_000_000;
+
 impl Thread {
     /// Returns when the wait of the thread should end, unless the pacer has ended it.
     pub fn window(&self) -> Option<Window> {
@@ -68,6 +71,10 @@ impl Tracer {
             let Some(Window { due, .. }) = thread.window() else {
                 continue;
             };
+            if due <= now && !thread.confirm_wait(*tid, now) {
+                next = next.min(now + RETRY);
+                continue;
+            }
             let is_due = match (&mut thread.inside, &mut thread.socket_wait) {
                 (Some((_, Purpose::Wait(wait))), _) if wait.lead != self.line.lead => &mut wait.is_due,
                 (Some((_, Purpose::SocketWait(wait))), _) => &mut wait.is_due,

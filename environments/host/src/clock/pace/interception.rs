@@ -1,8 +1,8 @@
 //! Changes the calls of the traced threads that depend on the time.
 //!
 //! A thread stops at the entry of a timed call, gets the timeout in real time, and stops again at the exit, where it
-//! gets its own registers back. After a signal, the kernel repeats the call, and the pacer gives it the rest of its
-//! time.
+//! gets its own registers back. A call that has kept them needs no second stop (`unwatched`). After a signal, the kernel
+//! repeats the call, and the pacer gives it the rest of its time.
 //!
 //! To make a call of its own in a process, the pacer *borrows* a thread at the entry of any call. It replaces the call,
 //! and afterwards sets the thread back to the instruction of its own call. The thread gets no signal until it has
@@ -14,7 +14,7 @@ use super::proc_files::{OpenFile, ProcFile, Use};
 use super::timers::{self, Timer};
 use super::tracer::{ERESTARTNOHAND, InjectedCall, Purpose, Thread, Tracer, Wait};
 use super::window::{TimerRole, Window, keeps_house};
-use super::{blocked, redis, waits};
+use super::{blocked, redis, unwatched, waits};
 use crate::clock::regs::Regs;
 use crate::clock::skew_params;
 use crate::linux::activity::processor_time;
@@ -251,6 +251,10 @@ impl Tracer {
             deadline,
             window: Window::of(now, deadline, timer_role, slack, thread.credit),
             lead: line.lead,
+            // Only an exit shows that a thread has slept for the first time, or that it may now wait on a socket.
+            is_watched: !(is_unchanged && unwatched::needs_no_exit(&call))
+                || thread.delay.is_none()
+                || process.heritage.has_socket_timeouts,
             is_due: false,
         };
         let changed = match is_unchanged {

@@ -5,9 +5,9 @@
 //!
 //! **Mechanism.** The *pacer* is a process that traces all programs of a sandbox or a container (`tracer`). After each
 //! `exec`, it writes the block of the clock fault into the vDSO, with the lead of the run's [`TimeLine`]. A seccomp
-//! filter stops the calls that have a timeout (`calls`), so the pacer knows each deadline (`waits`, `timers`,
-//! `blocked`). It tells the control process whether all threads sleep (`idle`), and how far time may then jump
-//! (`window`). After a jump, it ends the waits that are due. It also corrects the times in `/proc` (`proc_files`) and
+//! filter stops the calls that have a timeout (`calls`), so the pacer knows each deadline (`waits`, `unwatched`,
+//! `timers`, `blocked`). It tells the control process whether all threads sleep (`idle`), and how far time may then
+//! jump (`window`). After a jump, it ends the waits that are due. It also corrects the times in `/proc` (`proc_files`) and
 //! those of files (`files`), notices programs that read the processor's counter (`counter`), and keeps Valkey
 //! from it (`redis`).
 //!
@@ -31,6 +31,7 @@ mod redis;
 mod serve;
 mod timers;
 mod tracer;
+mod unwatched;
 mod waits;
 mod window;
 

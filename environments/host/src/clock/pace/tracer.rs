@@ -125,6 +125,8 @@ pub(super) struct Wait {
     pub window: Window,
     /// The lead of the clocks with which the kernel has got the timeout.
     pub lead: i64,
+    /// Whether the thread stops at the exit of the call.
+    pub is_watched: bool,
     /// Whether the pacer has interrupted the call because its time is over.
     pub is_due: bool,
 }
@@ -448,6 +450,7 @@ impl Tracer {
         }
         let signal = libc::WSTOPSIG(status);
         let event = status >> 16;
+        self.end_unwatched_wait(tid, event == libc::PTRACE_EVENT_SECCOMP);
         let Some(thread) = self.threads.get_mut(&tid) else {
             let _ = request(libc::PTRACE_CONT, tid, 0);
             return;
@@ -499,16 +502,20 @@ impl Tracer {
     }
 
     /// Lets a thread go on with `signal`. If it is watched, it stops at each entry and each exit of a call.
-    fn resume(&self, tid: i32, signal: i32) {
-        let is_watched = self.threads.get(&tid).is_some_and(|thread| {
+    fn resume(&mut self, tid: i32, signal: i32) {
+        let is_watched = self.threads.get_mut(&tid).is_some_and(|thread| {
             let process = self.processes.get(&thread.pid);
-            thread.inside.is_some()
+            let is_watched = (thread.inside.is_some() && thread.unwatched_wait().is_none())
                 || thread.resumed.is_some()
                 || thread.own_mask.is_some()
                 || thread.open_file.is_some()
                 || thread.first_calls > 0
                 || thread.counter_probe.is_active()
-                || process.is_some_and(|process| !process.injected_calls.is_empty())
+                || process.is_some_and(|process| !process.injected_calls.is_empty());
+            if let Some((_, Purpose::Wait(wait))) = &mut thread.inside {
+                wait.is_watched = is_watched;
+            }
+            is_watched
         });
         let how = if is_watched {
             libc::PTRACE_SYSCALL
