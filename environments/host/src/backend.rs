@@ -11,7 +11,7 @@ use splitbrain_core::FaultBypass;
 use splitbrain_core::compose::Refusal;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{Action, ClusterLayout, FaultKind, Name, Proof};
-use std::io::{Read, Write};
+use std::io::{PipeReader, PipeWriter, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
@@ -91,7 +91,25 @@ pub struct LaunchResult {
     /// Pipes that are connected to standard input and standard output of the process. The value is `None` if the
     /// process does not communicate with the runner. A read returns end-of-file when the process has closed its output,
     /// or when the connection to the host is lost.
-    pub pipes: Option<(Box<dyn Write + Send>, Box<dyn Read + Send>)>,
+    pub pipes: Option<Pipes>,
+}
+
+/// The standard input and output of a process.
+pub enum Pipes {
+    /// Pipes of this machine, which need no thread.
+    Direct(PipeWriter, PipeReader),
+    /// Streams through the connection to an agent. Their calls can wait.
+    Relayed(Box<dyn Write + Send>, Box<dyn Read + Send>),
+}
+
+impl Pipes {
+    /// Returns both as streams whose calls can wait.
+    pub fn into_streams(self) -> (Box<dyn Write + Send>, Box<dyn Read + Send>) {
+        match self {
+            Pipes::Direct(stdin, stdout) => (Box::new(stdin), Box::new(stdout)),
+            Pipes::Relayed(stdin, stdout) => (stdin, stdout),
+        }
+    }
 }
 
 /// Unexpected exit of a process, for example a crash.

@@ -71,13 +71,18 @@ impl Logs {
             dir,
             config,
             open: Mutex::default(),
-            pump: Pump::start("logs")?,
+            pump: Pump::start("events")?,
         })
     }
 
     /// Returns the absolute path of the run's directory.
     pub fn run_dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// Returns the event loop of the run, which reads the logs and the other pipes of the hosts.
+    pub fn pump(&self) -> &Pump {
+        &self.pump
     }
 
     /// Returns the secret values that are masked in the logs.

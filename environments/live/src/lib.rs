@@ -1,7 +1,7 @@
 //! Implements [`World`] for real processes, on any [`HostBackend`].
 //!
-//! Each process has a thread that reads its output and a thread that writes its input. Another thread carries out
-//! faults and restarts, one at a time. All threads put their events into one queue, which the runner polls. Each
+//! One event loop reads the logs, and in a sandbox also the taps, the witnesses and the observers (`streams`). Another
+//! thread carries out faults and restarts, one at a time. All events go into one queue, which the runner polls. Each
 //! process has its own input queue and a limited share of the event queue, so no process can block the runner.
 //!
 //! **Order.** When the processes of a host are restarted, a new *incarnation* of the host begins. Output from before a

@@ -1,7 +1,7 @@
 //! Starts the processes of all hosts, and carries out actions on the hosts.
 use super::clock::Clock;
 use super::mailbox::{Item, Mailbox};
-use super::streams::{StdinWriter, StreamId, read_stdout};
+use super::streams::{OutputReader, StdinWriter, StreamId, connect};
 use splitbrain_core::action::{ProcessSignal, Reconfiguration, SERVER_GENERATION_ENV_VAR};
 use splitbrain_core::{Action, Name, ProcessSpec, Proof, UnsyncedWrites, WorldEvent};
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, PREFLIGHT_INCARNATION, ProcessExit};
@@ -381,7 +381,7 @@ impl Machine {
         let mut proofs = Vec::new();
         for Started { launched, drained } in started {
             proofs.extend(launched.proof);
-            let Some((stdin, stdout)) = launched.pipes else {
+            let Some(pipes) = launched.pipes else {
                 drained.open();
                 continue;
             };
@@ -393,11 +393,9 @@ impl Machine {
             };
             let clock = self.shared.clock.clone();
             let mailbox = self.shared.mailbox.clone();
-            let reading = read_stdout(stdout, id, clock, mailbox, drained);
-            let writer = StdinWriter::open(stdin, name);
-            let writer = reading
-                .and(writer)
-                .map_err(|e| format!("failed to start a thread for {name}: {e}"))?;
+            let reader = OutputReader::new(id, clock, mailbox, drained);
+            let writer = connect(pipes, reader, self.shared.backend.logs().pump())
+                .map_err(|e| format!("failed to connect the pipes of {name}: {e}"))?;
             self.inputs.set(name, Some(writer));
         }
         Ok(proofs)

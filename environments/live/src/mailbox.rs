@@ -1,7 +1,7 @@
 //! Queue of events that the runner has not polled yet.
 //!
 //! The number of waiting events per host is limited, so that candidates cannot fill the control process's memory. When
-//! a host reaches the limit, its processes block until the runner has polled an event. Events that the control process
+//! a host reaches the limit, its output is not read until the runner has caught up. Events that the control process
 //! itself creates are never delayed.
 use crate::scripts::Scripts;
 use splitbrain_core::{Name, Nanos, WorldEvent};
@@ -27,6 +27,8 @@ struct State {
     /// Waiting events. The host is `None` if the control process created the event.
     items: VecDeque<(Option<Name>, Item)>,
     offered: BTreeMap<Name, usize>,
+    /// What keeps the output of each host from being read. Dropping it ends this.
+    brakes: BTreeMap<Name, Vec<Box<dyn Send>>>,
     closed: bool,
     /// Number of events that have occurred, but are still being described.
     announced: usize,
@@ -36,7 +38,6 @@ struct State {
 pub(super) struct Mailbox {
     state: Mutex<State>,
     filled: Condvar,
-    emptied: Condvar,
     scripts: Mutex<Scripts>,
 }
 
@@ -56,18 +57,19 @@ impl Mailbox {
         self.filled.notify_one();
     }
 
-    /// Adds an event of a host. Waits while too many events of this host are in the queue. Returns `false` if the
-    /// mailbox is closed.
-    pub fn post_host_event(&self, host: Name, item: Item) -> bool {
+    /// Adds the events of a host. If too many of them now wait, the mailbox keeps the result of `brake` until there is
+    /// room again. Returns `false` if the mailbox is closed.
+    pub fn post_host_events<T: Send + 'static>(&self, host: Name, items: Vec<Item>, brake: impl FnOnce() -> T) -> bool {
         let mut state = self.lock();
-        while !state.closed && state.offered.get(&host).is_some_and(|waiting| *waiting >= PER_HOST) {
-            state = self.emptied.wait(state).expect("the mutex is not poisoned");
-        }
         if state.closed {
             return false;
         }
-        *state.offered.entry(host).or_default() += 1;
-        state.items.push_back((Some(host), item));
+        let waiting = state.offered.entry(host).or_default();
+        *waiting += items.len();
+        if *waiting >= PER_HOST {
+            state.brakes.entry(host).or_default().push(Box::new(brake()));
+        }
+        state.items.extend(items.into_iter().map(|item| (Some(host), item)));
         drop(state);
         self.filled.notify_one();
         true
@@ -79,10 +81,12 @@ impl Mailbox {
         let mut state = self.lock();
         loop {
             if let Some((host, item)) = state.items.pop_front() {
-                if let Some(waiting) = host.and_then(|host| state.offered.get_mut(&host)) {
+                if let Some(host) = host
+                    && let Some(waiting) = state.offered.get_mut(&host)
+                {
                     *waiting -= 1;
-                    if *waiting + 1 == PER_HOST {
-                        self.emptied.notify_all();
+                    if *waiting < PER_HOST {
+                        state.brakes.remove(&host);
                     }
                 }
                 return Some(item);
@@ -105,6 +109,14 @@ impl Mailbox {
         scripts.is_empty() && state.items.is_empty() && state.announced == 0
     }
 
+    #[cfg(test)]
+    pub fn waiting(&self, host: &str) -> usize {
+        self.lock()
+            .offered
+            .get(&host.parse().unwrap())
+            .map_or(0, |count| *count)
+    }
+
     /// Keeps time from jumping while `post` prepares an event in real time.
     pub fn announce(&self, post: impl FnOnce()) {
         self.lock().announced += 1;
@@ -112,66 +124,11 @@ impl Mailbox {
         self.lock().announced -= 1;
     }
 
-    /// Closes the mailbox and wakes all waiting threads.
+    /// Closes the mailbox, and lets all readers go on to their end.
     pub fn close(&self) {
         *self.scripts() = Scripts::default();
-        self.lock().closed = true;
-        self.emptied.notify_all();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::Arc;
-    use std::thread;
-    use std::time::Duration;
-
-    fn item(n: u64) -> Item {
-        Item {
-            received_at: Nanos(n),
-            sender: None,
-            event: WorldEvent::EnvironmentFailed(n.to_string()),
-        }
-    }
-
-    fn soon() -> Instant {
-        Instant::now() + Duration::from_secs(10)
-    }
-
-    #[test]
-    fn a_flood_waits_and_nobody_else_does() {
-        let mailbox = Arc::new(Mailbox::default());
-        let [loud, quiet]: [Name; 2] = ["n1", "n2"].map(|name| name.parse().unwrap());
-        let total = PER_HOST as u64 * 3;
-        let flood = thread::spawn({
-            let mailbox = mailbox.clone();
-            move || (0..total).all(|n| mailbox.post_host_event(loud, item(n)))
-        });
-        while mailbox.lock().offered.get(&loud) != Some(&PER_HOST) {
-            thread::yield_now();
-        }
-        assert!(mailbox.post_host_event(quiet, item(total)));
-        mailbox.post_control_event(item(total));
-        assert!(mailbox.lock().items.len() <= PER_HOST + 2);
-        let got: Vec<u64> = (0..total + 2)
-            .map(|_| mailbox.take_oldest_event(soon()).unwrap().received_at.0)
-            .collect();
-        assert!(flood.join().unwrap());
-        assert!(got.iter().filter(|n| **n < total).is_sorted());
-        assert!(mailbox.take_oldest_event(Instant::now()).is_none());
-    }
-
-    #[test]
-    fn closing_lets_go_of_a_flood() {
-        let mailbox = Arc::new(Mailbox::default());
-        let host: Name = "n1".parse().unwrap();
-        let flood = thread::spawn({
-            let mailbox = mailbox.clone();
-            move || while mailbox.post_host_event(host, item(0)) {}
-        });
-        mailbox.take_oldest_event(soon()).unwrap();
-        mailbox.close();
-        flood.join().unwrap();
+        let mut state = self.lock();
+        state.closed = true;
+        state.brakes.clear();
     }
 }

@@ -182,7 +182,10 @@ impl Process {
             dir: layout.host_locations[&host].dir.clone(),
             stdio: Stdio::Protocol,
         })?;
-        let (stdin, stdout) = launched.pipes.expect("the process was started with pipes");
+        let (stdin, stdout) = launched
+            .pipes
+            .expect("the process was started with pipes")
+            .into_streams();
         let (sender, replies) = sync_channel(1);
         let read = move || {
             let mut lines = Lines::new(stdout);

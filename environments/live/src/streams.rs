@@ -5,20 +5,27 @@
 //! is ignored, because the process ended while it wrote the line. If a process writes more than [`FLOOD`] lines per
 //! second, its output is no longer read. Otherwise, the recorded history could fill the disk.
 //!
-//! **Writing.** Each process has a writer thread with a short queue. A paused process does not read its input. When the
-//! pipe and the queue of a process are full, new requests to this process are dropped and time out.
+//! **Writing.** A paused process does not read its input. When its pipe is full, new requests to this process are
+//! dropped and time out.
+//!
+//! The event loop of the run reads the pipes of this machine, and the runner writes to them. The streams of a remote
+//! process can wait, so each has a thread.
 use super::clock::Clock;
 use super::mailbox::{Item, Mailbox};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::wire::{CandidateLine, MAX_LINE_BYTES};
 use splitbrain_core::{Name, Nanos, UnsolicitedEvent, WorldEvent};
+use splitbrain_host::backend::Pipes;
+use splitbrain_host::linux::pump::Pump;
 use splitbrain_host::linux::threads::{Latch, spawn_named};
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::collections::VecDeque;
+use std::io::{self, BufRead, BufReader, PipeWriter, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, channel, sync_channel};
 
-/// Maximum number of requests in the queue of a process.
+/// Maximum number of requests in the queue of a remote process.
 const WAITING: usize = 256;
 /// Maximum number of invalid lines that are reported per host. Further invalid lines are ignored.
 const REPORTED: u32 = 10;
@@ -37,84 +44,130 @@ pub(super) struct StreamId {
     pub secrets: Secrets,
 }
 
-/// Starts a thread that turns a process's standard output into events. The thread signals `done` when it finishes.
-pub(super) fn read_stdout(
-    stream: impl Read + Send + 'static,
+/// Turns the standard output of a process into events. The lines of one read travel together, and share its time.
+pub(super) struct OutputReader {
     id: StreamId,
     clock: Clock,
     mailbox: Arc<Mailbox>,
+    /// Opens when this value is dropped.
     done: Arc<Latch>,
-) -> io::Result<()> {
-    let name = format!("stdout {}", id.host);
-    spawn_named(&name, move || {
-        let mut lines = Lines {
-            secrets: id.secrets.clone(),
-            ..Lines::new(stream)
-        };
-        let parse = |line: &[u8]| CandidateLine::parse_masked(line, &id.secrets).map_err(|error| error.to_string());
-        let mut second = clock.now();
-        let mut said = 0;
-        while let Some(line) = lines.next_line() {
-            let at = clock.now();
-            if at >= second + Nanos::secs(1) {
-                second = at;
-                said = 0;
-            }
-            said += 1;
-            let what = match line.and_then(parse) {
-                _ if said > FLOOD => WorldEvent::InvalidLine {
-                    host: id.host,
-                    what: format!("the candidate wrote more than {FLOOD} lines within a second"),
-                },
-                Ok(CandidateLine::Answer { id, outcome }) => WorldEvent::Completed { id, outcome },
-                Ok(CandidateLine::Event(UnsolicitedEvent::Scripts(report))) => {
-                    mailbox.scripts().learn(id.host, report, at);
-                    continue;
-                }
-                Ok(CandidateLine::Event(what)) => WorldEvent::EventReported { host: id.host, what },
-                Err(_) if id.invalid_lines.fetch_add(1, Ordering::Relaxed) >= REPORTED => continue,
-                Err(what) => WorldEvent::InvalidLine { host: id.host, what },
-            };
-            let of = Some((id.host, id.incarnation));
-            if !mailbox.post_host_event(
-                id.host,
-                Item {
-                    received_at: at,
-                    sender: of,
-                    event: what,
-                },
-            ) || said > FLOOD
-            {
-                break;
-            }
-        }
-        done.open();
-    })
-    .map(drop)
+    lines: Lines<VecDeque<u8>>,
+    /// The start of the current second, and the number of lines in it.
+    second: (Nanos, u32),
 }
 
-/// Queues lines for a process's standard input. Adding a line never blocks the caller.
-#[derive(Clone)]
-pub(super) struct StdinWriter(SyncSender<Vec<u8>>);
-
-impl StdinWriter {
-    /// Starts a thread that writes queued lines to `stream`. The thread ends when the process ends, or when all copies
-    /// of the returned writer are dropped.
-    pub fn open(mut stream: impl Write + Send + 'static, host: Name) -> io::Result<StdinWriter> {
-        let (sender, lines) = sync_channel::<Vec<u8>>(WAITING);
-        spawn_named(&format!("stdin {host}"), move || {
-            for line in lines {
-                if stream.write_all(&line).is_err() {
-                    break;
-                }
-            }
-        })?;
-        Ok(StdinWriter(sender))
+impl OutputReader {
+    pub fn new(id: StreamId, clock: Clock, mailbox: Arc<Mailbox>, done: Arc<Latch>) -> OutputReader {
+        OutputReader {
+            lines: Lines {
+                secrets: id.secrets.clone(),
+                ..Lines::new(VecDeque::new())
+            },
+            second: (clock.now(), 0),
+            id,
+            clock,
+            mailbox,
+            done,
+        }
     }
 
-    /// Queues a line. If the queue is full, the line is dropped.
+    /// Reads once from `stream`. `brake` is that of the mailbox. Returns `false` if nothing more is to be read.
+    fn read<T: Send + 'static>(&mut self, mut stream: impl Read, brake: impl FnOnce() -> T) -> bool {
+        let mut bytes = [0; 8192];
+        match stream.read(&mut bytes) {
+            Ok(length @ 1..) => self.lines.input.get_mut().extend(&bytes[..length]),
+            ended => return ended.is_err_and(|error| error.kind() == io::ErrorKind::Interrupted),
+        }
+        let received_at = self.clock.now();
+        if received_at >= self.second.0 + Nanos::secs(1) {
+            self.second = (received_at, 0);
+        }
+        let sender = Some((self.id.host, self.id.incarnation));
+        let items = std::iter::from_fn(|| self.next_event(received_at)).map(|event| Item {
+            received_at,
+            sender,
+            event,
+        });
+        let items = items.collect();
+        self.mailbox.post_host_events(self.id.host, items, brake) && self.second.1 <= FLOOD
+    }
+
+    fn next_event(&mut self, now: Nanos) -> Option<WorldEvent> {
+        let StreamId { host, secrets, .. } = &self.id;
+        let host = *host;
+        let parse = |line: &[u8]| CandidateLine::parse_masked(line, secrets).map_err(|error| error.to_string());
+        while self.second.1 <= FLOOD {
+            let line = self.lines.next_line()?;
+            self.second.1 += 1;
+            match line.and_then(parse) {
+                _ if self.second.1 > FLOOD => {
+                    let what = format!("the candidate wrote more than {FLOOD} lines within a second");
+                    return Some(WorldEvent::InvalidLine { host, what });
+                }
+                Ok(CandidateLine::Answer { id, outcome }) => return Some(WorldEvent::Completed { id, outcome }),
+                Ok(CandidateLine::Event(UnsolicitedEvent::Scripts(report))) => {
+                    self.mailbox.scripts().learn(host, report, now);
+                }
+                Ok(CandidateLine::Event(what)) => return Some(WorldEvent::EventReported { host, what }),
+                Err(_) if self.id.invalid_lines.fetch_add(1, Ordering::Relaxed) >= REPORTED => {}
+                Err(what) => return Some(WorldEvent::InvalidLine { host, what }),
+            }
+        }
+        None
+    }
+}
+
+impl Drop for OutputReader {
+    fn drop(&mut self) {
+        self.done.open();
+    }
+}
+
+/// Lets `reader` read the output of a process. Returns the writer of its input.
+pub(super) fn connect(pipes: Pipes, mut reader: OutputReader, pump: &Pump) -> io::Result<StdinWriter> {
+    match pipes {
+        Pipes::Direct(stdin, stdout) => {
+            fcntl(&stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+            let stdout = Arc::new(stdout);
+            let pause = pump.pauser(stdout.clone());
+            pump.watch(stdout.clone(), move || reader.read(&*stdout, &pause))?;
+            Ok(StdinWriter::Pipe(Arc::new(stdin)))
+        }
+        Pipes::Relayed(mut stdin, mut stdout) => {
+            let host = reader.id.host;
+            spawn_named(&format!("stdout {host}"), move || {
+                loop {
+                    let (brake, released) = channel::<()>();
+                    if !reader.read(&mut stdout, || brake) {
+                        return;
+                    }
+                    let _ = released.recv();
+                }
+            })?;
+            let (sender, lines) = sync_channel::<Vec<u8>>(WAITING);
+            spawn_named(&format!("stdin {host}"), move || {
+                let _ = lines.iter().try_for_each(|line| stdin.write_all(&line));
+            })?;
+            Ok(StdinWriter::Queue(sender))
+        }
+    }
+}
+
+/// The standard input of a process. It closes when all copies are dropped.
+#[derive(Clone)]
+pub(super) enum StdinWriter {
+    Pipe(Arc<PipeWriter>),
+    Queue(SyncSender<Vec<u8>>),
+}
+
+impl StdinWriter {
+    /// Sends a line, or drops it if there is no room. Never waits.
     pub fn queue_line(&self, line: Vec<u8>) {
-        let _ = self.0.try_send(line);
+        match self {
+            // A request is shorter than `PIPE_BUF`, so the pipe takes all of it or nothing (pipe(7)).
+            StdinWriter::Pipe(pipe) => drop((&**pipe).write(&line)),
+            StdinWriter::Queue(queue) => drop(queue.try_send(line)),
+        }
     }
 }
 
@@ -124,6 +177,8 @@ pub(crate) struct Lines<R> {
     line: Vec<u8>,
     /// Whether the rest of the current line is skipped, because the line is too long.
     skipping: bool,
+    /// Whether `line` was returned. Otherwise, further input continues it.
+    is_returned: bool,
     secrets: Secrets,
 }
 
@@ -133,6 +188,7 @@ impl<R: Read> Lines<R> {
             input: BufReader::with_capacity(32 * 1024, input),
             line: Vec::new(),
             skipping: false,
+            is_returned: false,
             secrets: Secrets::default(),
         }
     }
@@ -145,7 +201,9 @@ impl<R: Read> Lines<R> {
     /// Returns the next line without its newline, or an error if the line is too long. Returns `None` at the end of the
     /// input.
     pub fn next_line(&mut self) -> Option<Result<&[u8], String>> {
-        self.line.clear();
+        if std::mem::take(&mut self.is_returned) {
+            self.line.clear();
+        }
         loop {
             let bytes = match self.input.fill_buf() {
                 Ok([]) => return None,
@@ -164,6 +222,7 @@ impl<R: Read> Lines<R> {
             let room = MAX_LINE_BYTES - self.line.len();
             self.line.extend_from_slice(&part[..part.len().min(room)]);
             self.input.consume(used);
+            self.is_returned = newline.is_some() || self.line.len() == MAX_LINE_BYTES;
             // This line has reached the limit without a newline, so it is too long.
             if self.line.len() == MAX_LINE_BYTES {
                 self.skipping = newline.is_none();
@@ -185,6 +244,8 @@ impl<R: Read> Lines<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::PipeReader;
+    use std::time::{Duration, Instant};
 
     fn check(input: &[u8], expected: &[&str]) {
         let mut lines = Lines::new(input);
@@ -221,23 +282,78 @@ mod tests {
         );
     }
 
+    /// Connects a process of `host` in one of the two ways. Returns its ends of the pipes too.
+    fn process(
+        host: &str,
+        is_direct: bool,
+        mailbox: &Arc<Mailbox>,
+        pump: &Pump,
+    ) -> (StdinWriter, PipeReader, PipeWriter) {
+        let [(its_input, stdin), (stdout, its_output)] = [(); 2].map(|()| io::pipe().unwrap());
+        let pipes = match is_direct {
+            true => Pipes::Direct(stdin, stdout),
+            false => Pipes::Relayed(Box::new(stdin), Box::new(stdout)),
+        };
+        let id = StreamId {
+            host: host.parse().unwrap(),
+            incarnation: 1,
+            invalid_lines: Arc::default(),
+            secrets: Secrets::default(),
+        };
+        let reader = OutputReader::new(id, Clock::start(), mailbox.clone(), Arc::default());
+        (connect(pipes, reader, pump).unwrap(), its_input, its_output)
+    }
+
     #[test]
-    fn a_process_that_reads_nothing_loses_lines_and_blocks_no_caller() {
-        // The first line is larger than the buffer of a pipe, so the thread of the writer stops in it.
-        const LINE_BYTES: usize = 2 << 20;
-        let (mut reader, pipe) = io::pipe().unwrap();
-        let writer = StdinWriter::open(pipe, "n1".parse().unwrap()).unwrap();
-        let (done, has_returned) = std::sync::mpsc::channel();
-        std::thread::spawn(move || {
-            writer.queue_line(vec![0; LINE_BYTES]);
-            (0..10 * WAITING).for_each(|_| writer.queue_line(vec![1]));
-            done.send(()).unwrap();
-        });
-        let returned = has_returned.recv_timeout(std::time::Duration::from_secs(30));
-        assert_eq!(returned, Ok(()), "the caller waits for the process");
-        let mut written = Vec::new();
-        reader.read_to_end(&mut written).unwrap();
-        let short_lines = written.len() - LINE_BYTES;
-        assert!((WAITING - 1..=WAITING).contains(&short_lines), "{short_lines}");
+    fn a_process_that_reads_nothing_loses_whole_lines_and_blocks_no_caller() {
+        for is_direct in [true, false] {
+            let (writer, mut input, _output) = process("n1", is_direct, &Arc::default(), &Pump::start("test").unwrap());
+            (0..100_000).for_each(|_| {
+                writer.queue_line(
+                    b"request
+"
+                    .to_vec(),
+                )
+            });
+            drop(writer);
+            let written = io::read_to_string(&mut input).unwrap();
+            assert!((WAITING..50_000).contains(&written.lines().count()));
+            assert!(written.lines().all(|line| line == "request"));
+        }
+    }
+
+    #[test]
+    fn a_flood_waits_and_nobody_else_does() {
+        const LINES: u64 = 10_000;
+        let answer = |id| {
+            format!(
+                "{{\"id\":{id},\"fail\":{{\"reason\":\"no\"}}}}
+"
+            )
+        };
+        for is_direct in [true, false] {
+            let mailbox = Arc::<Mailbox>::default();
+            let pump = Pump::start("test").unwrap();
+            let [(_, _, mut loud), (_, _, mut quiet)] =
+                ["n1", "n2"].map(|host| process(host, is_direct, &mailbox, &pump));
+            let text: String = (0..LINES).map(answer).collect();
+            // The pipe takes less than this, so the write ends only if the events are read.
+            loud.write_all(&text.as_bytes()[..70_000]).unwrap();
+            let flood = std::thread::spawn(move || loud.write_all(&text.as_bytes()[70_000..]).map(|()| loud));
+            quiet.write_all(answer(LINES).as_bytes()).unwrap();
+            while mailbox.waiting("n2") == 0 {
+                std::thread::yield_now();
+            }
+            assert!(mailbox.waiting("n1") < 1000 && !flood.is_finished());
+            let next = |_| match mailbox
+                .take_oldest_event(Instant::now() + Duration::from_secs(30))
+                .unwrap()
+                .event
+            {
+                WorldEvent::Completed { id, .. } => id,
+                other => panic!("{other:?}"),
+            };
+            assert!((0..=LINES).map(next).filter(|id| *id < LINES).eq(0..LINES));
+        }
     }
 }

@@ -97,7 +97,10 @@ impl Output {
             ..launch.clone()
         };
         let copier = cluster.launch(&with_input).map_err(anyhow::Error::msg)?;
-        let (mut input, _) = copier.pipes.context("the process has no standard input")?;
+        let (mut input, _) = copier
+            .pipes
+            .context("the process has no standard input")?
+            .into_streams();
         let first = self.first_line.map(|line| Bytes::from(line + "\n"));
         spawn_named("container copy", move || {
             let mut frames = first.into_iter().chain(self.frames);

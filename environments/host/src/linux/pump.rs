@@ -16,9 +16,28 @@ struct Source {
     read: Box<dyn FnMut() -> bool + Send>,
 }
 
-impl Source {
-    fn key(&self) -> u64 {
-        self.file.as_fd().as_raw_fd().cast_unsigned().into()
+fn key(file: &impl AsFd) -> u64 {
+    file.as_fd().as_raw_fd().cast_unsigned().into()
+}
+
+/// Keeps the pump from reading one descriptor, until this value is dropped or the writers have closed it.
+pub struct Pause {
+    epoll: Arc<Epoll>,
+    file: Arc<dyn AsFd + Send + Sync>,
+}
+
+impl Pause {
+    fn watch_for(&self, flags: EpollFlags) {
+        // An error means that the descriptor has ended.
+        let _ = self
+            .epoll
+            .modify(self.file.as_fd(), &mut EpollEvent::new(flags, key(&self.file)));
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        self.watch_for(EpollFlags::EPOLLIN);
     }
 }
 
@@ -53,9 +72,22 @@ impl Pump {
             file: file.clone(),
             read: Box::new(read),
         };
-        let event = EpollEvent::new(EpollFlags::EPOLLIN, source.key());
+        let event = EpollEvent::new(EpollFlags::EPOLLIN, key(&file));
         let _ = self.sources.send(source);
         Ok(self.epoll.add(file.as_fd(), event)?)
+    }
+
+    /// Returns a function that pauses the reading of `file`.
+    pub fn pauser(&self, file: Arc<dyn AsFd + Send + Sync>) -> impl Fn() -> Pause + Send + use<> {
+        let epoll = self.epoll.clone();
+        move || {
+            let pause = Pause {
+                epoll: epoll.clone(),
+                file: file.clone(),
+            };
+            pause.watch_for(EpollFlags::empty());
+            pause
+        }
     }
 }
 
@@ -64,7 +96,7 @@ fn serve(epoll: &Epoll, added: &Receiver<Source>) {
     let mut events = [EpollEvent::empty(); 64];
     loop {
         let count = epoll.wait(&mut events, EpollTimeout::NONE).unwrap_or(0);
-        sources.extend(added.try_iter().map(|source| (source.key(), source)));
+        sources.extend(added.try_iter().map(|source| (key(&source.file), source)));
         for key in events[..count].iter().map(EpollEvent::data) {
             if sources.get_mut(&key).is_some_and(|source| !(source.read)()) {
                 let _ = sources.remove(&key).map(|source| epoll.delete(source.file.as_fd()));

@@ -5,6 +5,7 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::Signal;
 use splitbrain_core::{Name, Proof};
 use splitbrain_host::backend::ProcessExit;
+use splitbrain_host::linux::pump::Pump;
 use splitbrain_host::linux::threads::{SpawnedThreads, spawn_named};
 use splitbrain_host::network::tap::FindingSink;
 use splitbrain_host::processes::tree::{pidfd_open, send_signal};
@@ -37,7 +38,6 @@ pub(crate) struct Sandbox {
     overdue: Mutex<usize>,
     sinks: Sinks,
     endings: Mutex<Option<Receiver<ProcessExit>>>,
-    receiver: Option<JoinHandle<()>>,
     parent: Option<JoinHandle<()>>,
     stage1: OwnedFd,
     ended: Mutex<Receiver<()>>,
@@ -46,7 +46,7 @@ pub(crate) struct Sandbox {
 impl Sandbox {
     /// Starts a sandbox. `program` contains the program to run and its first arguments. The sandbox writes its standard
     /// error to `log`. If the kernel forbids user namespaces, the error explains how to allow them.
-    pub fn start(program: &[String], log: File) -> Result<Sandbox> {
+    pub fn start(program: &[String], log: File, pump: &Pump) -> Result<Sandbox> {
         let (socket, other) = UnixStream::pair().context("failed to create a socket pair")?;
         socket.set_read_timeout(Some(ANSWER))?;
         let (reports, output) = io::pipe().context("failed to create a pipe")?;
@@ -64,13 +64,14 @@ impl Sandbox {
         let (to_endings, endings) = channel();
         let sinks = Sinks::default();
         let own = sinks.clone();
-        let receiver = spawn_named("reports", move || receive(reports, &own, &to_endings))?;
+        let watched = Arc::new(reports.try_clone()?);
+        let mut reports = BufReader::new(reports);
+        pump.watch(watched, move || receive(&mut reports, &own, &to_endings))?;
         let sandbox = Sandbox {
             socket,
             overdue: Mutex::new(0),
             sinks,
             endings: Mutex::new(Some(endings)),
-            receiver: Some(receiver),
             parent: Some(parent),
             stage1,
             ended: Mutex::new(ended),
@@ -123,9 +124,7 @@ impl Sandbox {
 impl Drop for Sandbox {
     fn drop(&mut self) {
         self.shut_down();
-        for thread in [self.parent.take(), self.receiver.take()].into_iter().flatten() {
-            let _ = thread.join();
-        }
+        let _ = self.parent.take().map(JoinHandle::join);
     }
 }
 
@@ -178,9 +177,9 @@ fn start_first_process(mut command: Command) -> io::Result<FirstProcess> {
     Ok(FirstProcess { parent, stage1, ended })
 }
 
-fn receive(reports: PipeReader, sinks: &Sinks, endings: &Sender<ProcessExit>) {
-    let mut reports = BufReader::new(reports);
-    while let Ok(Some(Frame::Message(report))) = proto::receive(&mut reports) {
+/// Passes on the reports that have arrived. Init writes each one whole. Returns `false` at the end of the stream.
+fn receive(reports: &mut BufReader<PipeReader>, sinks: &Sinks, endings: &Sender<ProcessExit>) -> bool {
+    while let Ok(Some(Frame::Message(report))) = proto::receive(reports) {
         match report {
             // Sending fails only if the sandbox is being shut down.
             FromHost::Exited(exit) => drop(endings.send(exit.into())),
@@ -191,7 +190,11 @@ fn receive(reports: PipeReader, sinks: &Sinks, endings: &Sender<ProcessExit>) {
             }
             _ => {}
         }
+        if reports.buffer().is_empty() {
+            return true;
+        }
     }
+    false
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::channel::{SandboxCommand, Setup};
 use super::control::Sandbox;
 use splitbrain_core::{Action, Link, Name};
 use splitbrain_host::doctor::Check;
+use splitbrain_host::linux::pump::Pump;
 use std::fs::File;
 
 /// Checks whether this machine can run local clusters. `program` is the command line that starts
@@ -14,7 +15,7 @@ pub fn check_requirements(program: &[String]) -> Vec<Check> {
         .write(true)
         .open("/dev/null")
         .map_err(anyhow::Error::from);
-    let sandbox = match sandbox.and_then(|log| Sandbox::start(program, log)) {
+    let sandbox = match sandbox.and_then(|log| Sandbox::start(program, log, &Pump::start("events")?)) {
         Ok(sandbox) => sandbox,
         Err(error) => {
             checks.push(Check::failed(

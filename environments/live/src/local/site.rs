@@ -11,7 +11,7 @@ use splitbrain_core::environment::WriteBack;
 use splitbrain_core::environment::{ClockFaultScope, Isolation};
 use splitbrain_core::system::{HostLocation, Stdio};
 use splitbrain_core::{Action, ClusterLayout, FaultKind, HostSpec, Name, Proof};
-use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
+use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, Pipes, ProcessExit};
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
 use splitbrain_host::disk;
 use splitbrain_host::executor::{HostCommand, Service};
@@ -114,7 +114,7 @@ impl LocalCluster {
                 },
             );
         }
-        let sandbox = Sandbox::start(&config.program, logs.get_or_create("sandbox")?.writer()?)?;
+        let sandbox = Sandbox::start(&config.program, logs.get_or_create("sandbox")?.writer()?, logs.pump())?;
         let captures: &[&str] = if config.pcap { &CAPTURE_FILE_NAMES } else { &[] };
         let pcap = captures
             .iter()
@@ -211,10 +211,9 @@ impl LocalCluster {
             Stdio::Protocol => {
                 let (their_in, our_in) = io::pipe().map_err(at)?;
                 let (our_out, their_out) = io::pipe().map_err(at)?;
-                let pipes = (File::from(OwnedFd::from(our_in)), File::from(OwnedFd::from(our_out)));
                 Ok(Streams {
                     theirs: [their_in.into(), their_out.into(), log.into()],
-                    ours: Some(pipes),
+                    ours: Some(Pipes::Direct(our_in, our_out)),
                 })
             }
         }
@@ -226,7 +225,7 @@ struct Streams {
     theirs: [OwnedFd; 3],
     /// The harness's ends of the child's stdin and stdout pipes. `None` if the child does not exchange messages with
     /// the harness.
-    ours: Option<(File, File)>,
+    ours: Option<Pipes>,
 }
 
 impl HostBackend for LocalCluster {
@@ -275,8 +274,7 @@ impl HostBackend for LocalCluster {
         });
         let fds = theirs.each_ref().map(AsRawFd::as_raw_fd);
         let proof = self.sandbox.run_command(&order, &fds)?;
-        let pipes = ours.map(|(stdin, stdout)| (Box::new(stdin) as _, Box::new(stdout) as _));
-        Ok(LaunchResult { proof, pipes })
+        Ok(LaunchResult { proof, pipes: ours })
     }
 
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String> {

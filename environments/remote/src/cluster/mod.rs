@@ -57,6 +57,7 @@ use process_io::{RemoteStdin, RemoteStdout};
 use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::system::{HostLocation, Stdio};
 use splitbrain_core::{Action, ClusterLayout, FaultKind, Link, Name, Proof};
+use splitbrain_host::backend::Pipes;
 use splitbrain_host::backend::{HostBackend, HostBackendConfig, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
 use splitbrain_host::executor::{HostCommand, Service};
@@ -414,7 +415,7 @@ impl HostBackend for RemoteCluster {
                 stream: stream + 1,
                 bytes_since_credit: 0,
             };
-            (Box::new(stdin) as _, Box::new(stdout) as _)
+            Pipes::Relayed(Box::new(stdin), Box::new(stdout))
         });
         // The splitbrain binary has another path on the host than on the runner's machine.
         let local_path = |word: &String| match self.site.program.to_str() == Some(word) {

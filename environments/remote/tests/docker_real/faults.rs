@@ -2,6 +2,7 @@
 use crate::rig::{Run, wait_until};
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{Action, FaultBypass, FaultKind, Link, Name, Nanos, Proof, TrafficShape, UnsyncedWrites};
+use splitbrain_host::backend::Pipes;
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult};
 use splitbrain_remote::RemoteCluster;
 use splitbrain_remote::docker;
@@ -62,7 +63,9 @@ pub fn all_faults_are_proven() {
     let cluster = start_cluster(&mut run, 5, None);
     let mut processes: Vec<LaunchResult> = (1..=5).map(|n| start_cat(&cluster, host(n), 1)).collect();
     for process in &mut processes {
-        let (stdin, stdout) = process.pipes.as_mut().unwrap();
+        let Some(Pipes::Relayed(stdin, stdout)) = &mut process.pipes else {
+            panic!("no streams")
+        };
         stdin.write_all(b"ping").unwrap();
         stdin.flush().unwrap();
         let mut echoed = [0; 4];

@@ -2,11 +2,10 @@
 //!
 //! An answer states what the program has logged up to its request. That is unknown before the container starts, and
 //! while the connection to its log is broken.
+use splitbrain_host::backend::Pipes;
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
-
-type Pipes = (Box<dyn Write + Send>, Box<dyn Read + Send>);
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum State {
@@ -68,8 +67,9 @@ impl Gate {
     }
 
     /// Puts the gate in front of the standard input and output of an observer.
-    pub fn guard(&self, (requests, answers): Pipes) -> Pipes {
-        (
+    pub fn guard(&self, pipes: Pipes) -> Pipes {
+        let (requests, answers) = pipes.into_streams();
+        Pipes::Relayed(
             Box::new(Guarded(self.clone(), requests)),
             Box::new(Guarded(self.clone(), answers)),
         )
