@@ -1,8 +1,8 @@
 //! Changes the calls of the traced threads that depend on the time.
 //!
 //! A thread stops at the entry of a timed call, gets the timeout in real time, and stops again at the exit, where it
-//! gets its own registers back. A call that has kept them needs no second stop (`unwatched`). After a signal, the kernel
-//! repeats the call, and the pacer gives it the rest of its time.
+//! gets its own registers back. A call that has kept them needs no second stop (`unwatched`). After a signal, the
+//! kernel repeats the call, and the pacer gives it the rest of its time.
 //!
 //! To make a call of its own in a process, the pacer *borrows* a thread at the entry of any call. It replaces the call,
 //! and afterwards sets the thread back to the instruction of its own call. The thread gets no signal until it has

@@ -7,8 +7,8 @@
 //! `exec`, it writes the block of the clock fault into the vDSO, with the lead of the run's [`TimeLine`]. A seccomp
 //! filter stops the calls that have a timeout (`calls`), so the pacer knows each deadline (`waits`, `unwatched`,
 //! `timers`, `blocked`). It tells the control process whether all threads sleep (`idle`), and how far time may then
-//! jump (`window`). After a jump, it ends the waits that are due. It also corrects the times in `/proc` (`proc_files`) and
-//! those of files (`files`), notices programs that read the processor's counter (`counter`), and keeps Valkey
+//! jump (`window`). After a jump, it ends the waits that are due. It also corrects the times in `/proc` (`proc_files`)
+//! and those of files (`files`), notices programs that read the processor's counter (`counter`), and keeps Valkey
 //! from it (`redis`).
 //!
 //! A process is traced before it starts its program: a child waits for this ([`Admission`]), and so does the
