@@ -97,9 +97,9 @@ fn a_lease_that_an_open_transaction_renews_has_not_expired() {
         let table = "CREATE TABLE IF NOT EXISTS leases AS SELECT 'a' AS name, \
                      CAST('' AS char(9)) AS owner, localtimestamp(6) AS expires";
         let plan = format!(
-            "candidates = 2\ntime-limit = '11s'
-             script = [{{ at = '6s', lasting = '4s', target = 'leader', fault = 'revoke' }}]
-             [deploy]\nservers = '{server}'\nfailure-timeout = '3s'
+            "candidates = 2\ntime-limit = '12s'
+             script = [{{ at = '3.5s', lasting = '8s', target = 'leader', fault = 'revoke' }}]
+             [deploy]\nservers = '{server}'\nfailure-timeout = '7s'
              witness.query = 'SELECT name, trim(owner), {left} FROM leases'
              witness.revoke = \"UPDATE leases SET owner = '', expires = now() WHERE name = {{key}}\"
              [deploy.candidate]\ncommand = '/usr/bin/python3 app {server}'\nfiles = ['app']

@@ -1,4 +1,7 @@
-"""Takes or renews a lease in the transaction of each batch. argv[1] is the server."""
+"""Takes or renews a lease in the transaction of each batch. argv[1] is the server.
+
+A batch takes 4 s, and the lease 7 s. The committed row thus seems expired for 1 s, and a commit may be 3 s late.
+"""
 
 import socket
 import sys
@@ -23,8 +26,8 @@ while True:
         leads = not leads
         print("acquired" if leads else "lost", flush=True)
     if leads:
-        cursor.execute(f"UPDATE leases SET owner = '{ME}', expires = {NOW} + interval '3' second")
-    for _ in range(10 if leads else 0):
+        cursor.execute(f"UPDATE leases SET owner = '{ME}', expires = {NOW} + interval '7' second")
+    for _ in range(20 if leads else 0):
         print("working", flush=True)
         time.sleep(0.2)
     session.commit()
