@@ -19,7 +19,7 @@
 //! delay the injection.
 //!
 //! **Episodes.** A script can consist of episodes. Each of them waits until the system has recovered from the previous
-//! one (`episodes`).
+//! one (`episodes`), and can name its hosts by their places in the election (`sides`).
 //!
 //! **Replay.** [`Nemesis::into_script`] returns all faults of a run as script entries. In the simulator, running this
 //! script with the same seed makes the nemesis behave identically.
@@ -49,6 +49,7 @@ mod pending_fault;
 mod repeated_jobs;
 mod sampler;
 mod schedule;
+mod sides;
 mod topology;
 mod triggers;
 
@@ -61,6 +62,7 @@ use pending_fault::{LEADER_TIMEOUT, PendingFault, fault_rng};
 use repeated_jobs::LastJobs;
 pub use sampler::FaultSampler;
 use schedule::{PlannedFault, Schedule};
+use sides::Sides;
 use splitbrain_analysis::caught_writes::CaughtWrites;
 use splitbrain_analysis::steps::CaughtSteps;
 use splitbrain_core::effects::FaultEffects;
@@ -92,6 +94,8 @@ pub struct Nemesis {
     leaders: LeaderTargeting,
     triggers: Triggers,
     episodes: Option<Episodes>,
+    /// `None` until a fault of the current episode names a side.
+    sides: Option<Sides>,
     /// Faults that are due but have not been injected yet. The list can hold several upgrades or event-triggered faults
     /// at once. All other faults are prepared one at a time.
     pending: Vec<PendingFault>,
@@ -135,6 +139,7 @@ impl Nemesis {
             leaders: LeaderTargeting::new(plan)?,
             triggers,
             episodes,
+            sides: None,
             pending: Vec::new(),
             recorded: Vec::new(),
             injecting: BTreeMap::new(),
@@ -267,6 +272,7 @@ impl Nemesis {
             }
             EpisodeMove::Begin(number, faults) => {
                 self.offset = now - view.phase_start;
+                self.sides = None;
                 self.triggers.arm(self.schedule.add(faults));
                 NextCommand::Execute(Command::RecordInfo(Body::Episode { number }))
             }
@@ -348,7 +354,23 @@ impl Nemesis {
         let choice = entry.seed.unwrap_or(record as u32 + 1);
         entry.seed = (!joins_clock).then_some(choice);
         self.recorded.push((planned.entry.clone(), planned.position));
-        let rng = fault_rng(self.seed, choice);
+        let mut rng = fault_rng(self.seed, choice);
+        if Sides::are_in(&planned.entry, &self.topology) {
+            let leader = view.beliefs.leaders().iter().next().copied();
+            let deal = || Sides::deal(&self.topology, leader, &mut rng).expect("the schedule has dealt them once");
+            match planned.on_sides(self.sides.get_or_insert_with(deal), &self.topology) {
+                Ok(bound) => planned = bound,
+                // A host that the entry also names has got one of its places.
+                Err(why) => {
+                    return self.notes.push_back(Body::Aim {
+                        fault: self.ledger.next_number(),
+                        target: Target::One,
+                        hit: TargetMatch::Missed,
+                        why,
+                    });
+                }
+            }
+        }
         let deadline = (now + self.leader_timeout).min(view.phase_start + self.offset + self.schedule.last());
         let mut pending = PendingFault::new(planned, record, rng, deadline);
         pending.joins_clock = joins_clock;

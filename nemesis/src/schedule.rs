@@ -7,6 +7,7 @@
 use crate::applicability::FaultScope;
 use crate::catalog::Catalog;
 use crate::faults::{self, Fault, Streams};
+use crate::sides::Sides;
 use crate::topology::Topology;
 use rand::RngExt;
 use rand::seq::SliceRandom;
@@ -65,6 +66,14 @@ impl PlannedFault {
         topology: &Topology,
         streams: &mut Streams,
     ) -> Result<PlannedFault, String> {
+        if Sides::are_in(entry, topology) {
+            // The sides are not dealt yet, and any choice of them gives the same result here.
+            let sides = Sides::deal(topology, None, &mut splitbrain_core::seed::rng_for_label(0, "sides"))?;
+            let mut planned = PlannedFault::from_entry(&sides.bind(entry, topology), topology, streams)?;
+            planned.entry.hosts.clone_from(&entry.hosts);
+            planned.entry.cut.clone_from(&entry.cut);
+            return Ok(planned);
+        }
         check_keys(entry)?;
         check_trigger(entry, topology)?;
         let fault = faults::of_entry(entry, streams, topology.units.is_some())?;
@@ -94,6 +103,15 @@ impl PlannedFault {
             _ => {}
         }
         Ok(planned)
+    }
+
+    /// Gives the fault the hosts of the places that it names.
+    pub(crate) fn on_sides(self, sides: &Sides, topology: &Topology) -> Result<PlannedFault, String> {
+        Ok(PlannedFault {
+            event_host: self.event_host,
+            position: self.position,
+            ..PlannedFault::from_entry(&sides.bind(&self.entry, topology), topology, &mut Streams::new(0))?
+        })
     }
 }
 

@@ -83,7 +83,8 @@ pub struct ScheduledFault {
     /// of messages; otherwise `"one"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
-    /// Names of hosts that replace the random selection of the target `one`, `minority` or `majority`.
+    /// Names of hosts or [sides](faults.md#sides) that replace the random selection of the target `one`, `minority` or
+    /// `majority`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<Name>,
     /// If no host leads, the target `leader` does not wait, and becomes `one` where possible.

@@ -81,7 +81,7 @@ pub(crate) fn check_named_hosts(script: &ScheduledFault, topology: &Topology) ->
         let is_unknown = |host: &Name| topology.role(*host).is_none() && ![LEADER, STANDBY].contains(&host.as_str());
         return match script.named_hosts().into_iter().find(is_unknown) {
             Some(host) => Err(format!(
-                "unknown host '{host}' in cut: expected one of {}, or leader or standby",
+                "unknown host '{host}' in cut: expected one of {}, or leader, standby, incumbent, left or right",
                 partition_shapes::list(&topology.all())
             )),
             None => Ok(()),

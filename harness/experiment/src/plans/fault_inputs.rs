@@ -116,6 +116,8 @@ pub fn obstacle_to_standby_check(plan: &Plan, system: &dyn System) -> Option<&'s
         .any(|host| host.role == HostRole::Candidate && host.accepts_operations);
     if !has_candidates || hosts.iter().all(|host| host.role != HostRole::Server) {
         Some("it kills all candidates but one, so it needs candidates with separate servers")
+    } else if plan.deploy.quorum == Some(true) {
+        Some("the last member would have no majority")
     } else if !Sources::of(plan).has_one_leader() {
         Some("it needs one leader for the whole cluster, and this plan has keys, holders or only jobs")
     } else if plan.subject() == Subject::Database {
