@@ -84,6 +84,7 @@ mod takeovers;
 mod ticks;
 mod turns;
 mod unjudged;
+mod votes;
 mod witness;
 mod work;
 mod write_faults;
@@ -176,6 +177,7 @@ const ROWS: &[Row] = &[
         .per_key(AnyKey),
     Row::of(convergence::CHECKER).needs(reports),
     Row::of(quorum::CHECKER).needs(reports),
+    Row::of(votes::CHECKER),
     Row::of(order::claims::LEADER_PER_EPOCH)
         .needs(one_holder)
         .per_key(AnyKey),

@@ -35,6 +35,8 @@ table! {
     MinorityElection: Promised, Nearby, [Quorum];
     /// a leader goes on without a majority for longer than it may need to step down
     MinorityReign: Hazard, None, [Quorum];
+    /// a member votes twice in an epoch or in an earlier one, or a leader lacks the votes of a majority
+    WrongVote: Promised, Nearby, [Votes];
     /// a job runs on two hosts at once
     JobOverlap: Promised, Nearby, [ExclusiveWork];
     /// two turns overlap

@@ -46,6 +46,7 @@ fn has_evidence(guarantee: Guarantee, header: &Header) -> bool {
         DurableWrites => deploy.workload.is_some(),
         Convergence => header.plan.has_members(),
         Quorum => deploy.quorum == Some(true),
+        Votes => signal.is_some_and(|signal| signal.voted.is_some()),
         TokenPerReign | TokensInRealTime | LeaseDuration | ElectionKey | AppliedAgreement | ReplicaAgreement => {
             signal.is_none()
         }
@@ -82,6 +83,7 @@ fn requirement(guarantee: Guarantee) -> &'static str {
         OrderedEffects => "[deploy.effects], or the key writes in the table observe",
         Convergence => "members that elect one leader among themselves",
         Quorum => "members, and quorum = true in [deploy]",
+        Votes => "members, and the key voted in the table observe",
         Standbys => "--check-standbys",
         Progress | Stability => "a workload other than lock",
         FatalLines => "an environment with real hosts",

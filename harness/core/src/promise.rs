@@ -105,6 +105,8 @@ named_enum! {
         Convergence = "convergence",
         /// A member leads only with a majority of the members.
         Quorum = "quorum",
+        /// A member votes once in an epoch and never in an earlier one, and a leader has the votes of a majority.
+        Votes = "votes",
     }
 }
 

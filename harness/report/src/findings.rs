@@ -214,6 +214,7 @@ fn direct_effects(guarantee: Guarantee) -> &'static [Guarantee] {
     use Guarantee::*;
     match guarantee {
         DurableEpochs => &[ReignPerEpoch, LeaderPerEpoch, EpochsPerObserver],
+        Votes => &[LeaderPerEpoch],
         ReignPerEpoch | LeaderPerEpoch => &[TokenPerReign, EpochsInRealTime, StepDown, AppliedAgreement],
         LeaseDuration | ElectionKey | Quorum => &[StepDown],
         Convergence => &[StepDown, Recovery],

@@ -6,6 +6,7 @@ mod effects;
 mod failovers;
 mod impacts;
 mod periods;
+mod votes;
 
 pub use chances::{Answers, Chance, ConditionLog};
 pub use conditions::{Conditions, Electorate, Majority};
@@ -13,3 +14,4 @@ pub use effects::{Effect, least_size};
 pub use failovers::FailoverGroup;
 pub use impacts::{Impact, Impacts, Place, REACTION, notice_time};
 pub use periods::reaches_majority;
+pub use votes::{Vote, Votes};

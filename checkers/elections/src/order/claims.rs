@@ -150,7 +150,8 @@ fn epochs_on_disk(event: &Event, state: &State, order: &mut Order) -> Option<Con
     let incarnation = belief.incarnation.into();
     let act = act_of(belief, belief.status.epoch?.0).between(incarnation, incarnation);
     let mut hosts = state.header.hosts.iter();
-    if belief.leadership_claim().is_none() && hosts.any(|host| host.role == HostRole::Server && host.name == act.host) {
+    let is_foreign = hosts.any(|host| host.role == HostRole::Server && host.name == act.host);
+    if belief.leadership_claim().is_none() && (is_foreign || state.header.plan.deploy.quorum.is_some()) {
         order.compare(act)
     } else {
         order.add(act)

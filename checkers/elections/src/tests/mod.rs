@@ -16,7 +16,7 @@
 //! 20 n1 exited text             20 n1 garbage text           20 phase recovery     20 aborted text
 //! 20 n1 crashed text            20 n1 abandoned              20 n1 replica 7 99
 //! 20 n1 renewed 3000            20 n1 expired 1000           20 n1 key-missing 5
-//! 20 n1 stopped                 20 n2 released
+//! 20 n1 stopped                 20 n2 released               20 n1 votes 5 n2
 //! 20 n1 works                   20 n1 matches deposed        20 n1 resembles work 80 text
 //! 20 n1 lists n1:5 n2:6         20 n1 lists n1 n2            20 n1 fatal text
 //! 20..30 fault 1 clock n1 -1h
@@ -55,6 +55,7 @@ mod tapped;
 mod ticks;
 mod turns;
 mod unjudged;
+mod votes;
 mod without_epochs;
 mod witness;
 mod workloads;
@@ -93,9 +94,9 @@ pub(super) fn header() -> Header {
             host("n3", HostRole::Member, true),
             host("storage", HostRole::Storage, false),
         ],
-        // Only observed members have these two.
+        // Only observed members have these.
         promises: Guarantee::families()
-            .filter(|guarantee| !matches!(guarantee, Guarantee::Convergence | Guarantee::Quorum))
+            .filter(|guarantee| !matches!(guarantee, Guarantee::Convergence | Guarantee::Quorum | Guarantee::Votes))
             .map(promise)
             .collect(),
         belief_source: String::new(),
@@ -305,6 +306,11 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
             })
         }
         word @ ("revision" | "acknowledges" | "watches") => note(revisions::parse(word, w).into_body(host)),
+        "votes" => note(Body::Voted {
+            host,
+            epoch: Epoch(w.number()),
+            candidate: name(w.next()),
+        }),
         "reaches" => note(machine_state::parse(host, w)),
         "deposed" => note(Body::Deposed {
             host,

@@ -28,7 +28,7 @@ fn every_checker_applies_to_some_workload_under_its_own_name() {
             })
             .chain([observed::observed_header(), machine_state::address_header()])
             .chain([clients::client_header(serde_json::json!({}))])
-            .chain([write_faults::planned(), revisions::etcd(), super::members::members()])
+            .chain([write_faults::planned(), revisions::etcd(), super::votes::voters()])
             .chain(["turns", "once"].map(|shape| {
                 let mut header = observed::observed_header();
                 let step = serde_json::json!({"lasting": "1s", "fault": "request-is-late", "step": "DEL a"});

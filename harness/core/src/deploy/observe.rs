@@ -145,6 +145,10 @@ pub struct Observe {
     /// page.
     #[serde(skip_serializing_if = "is_default")]
     pub then: Vec<FurtherRequest>,
+    /// Regular expression for the line or the page that shows the [vote](evidence.md#votes) of a member, with the
+    /// groups `epoch` and `candidate`; a match without a candidate is a vote for itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub voted: Option<String>,
 }
 
 /// A request whose reply is a part of a page.

@@ -2,9 +2,10 @@
 //!
 //! The observer sleeps until the program writes, or until a rule needs the time. It reads a busy log once in each tick,
 //! and not at each line, which saves system calls.
-use super::KeySettings;
+use super::ObserverSettings;
 use super::leadership::Leadership;
 use super::line_rules::{LineRules, Tick};
+use super::votes::VoteReader;
 use crate::definitions::signal::without_escape_sequences;
 use anyhow::{Context, Result};
 use splitbrain_adapter::log_stream::{LogFile, OutputPipe};
@@ -23,6 +24,7 @@ pub(super) struct LogReader {
     pipe: OutputPipe,
     file: Option<LogFile>,
     pub rules: LineRules,
+    votes: Option<VoteReader>,
     length: Tick,
     /// Start of the current tick.
     counted: Instant,
@@ -32,15 +34,16 @@ impl LogReader {
     /// `file` must have been opened before `pipe`, because the program starts as soon as the pipe has a reader.
     pub fn new(
         observe: &Observe,
-        added: &KeySettings,
+        settings: &ObserverSettings,
         file: Option<LogFile>,
         pipe: OutputPipe,
         length: Tick,
     ) -> Result<LogReader> {
         Ok(LogReader {
+            votes: VoteReader::new(observe, settings)?,
             pipe,
             file,
-            rules: LineRules::new(observe, added, length)?,
+            rules: LineRules::new(observe, &settings.keys, length)?,
             length,
             counted: Instant::now(),
         })
@@ -90,7 +93,11 @@ impl LogReader {
         }
         let _ = std::io::stderr().write_all(&bytes);
         for line in String::from_utf8_lossy(&bytes[start..]).lines() {
-            self.rules.read_line(&without_escape_sequences(line), leadership);
+            let line = without_escape_sequences(line);
+            if let Some(vote) = self.votes.as_ref().and_then(|votes| votes.read(&line)) {
+                leadership.report(vote);
+            }
+            self.rules.read_line(&line, leadership);
         }
         // Beside a log file, the pipe only shows the end of the program.
         for end in [UNIT_ENDED_LINE, DONE_LINE] {

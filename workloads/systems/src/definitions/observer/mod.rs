@@ -41,6 +41,7 @@ mod source;
 mod startup;
 mod unit_ports;
 mod variables;
+mod votes;
 mod witnesses;
 
 pub use command_driver::ClientCommands;
@@ -403,13 +404,8 @@ impl ProgramObserver {
         };
         let _ = self.output.set(pipe.descriptor()?);
         self.log_changed.notify_one();
-        self.log.replace(Some(LogReader::new(
-            observe,
-            &self.settings.keys,
-            file,
-            pipe,
-            self.tick,
-        )?));
+        self.log
+            .replace(Some(LogReader::new(observe, &self.settings, file, pipe, self.tick)?));
         Ok(())
     }
 

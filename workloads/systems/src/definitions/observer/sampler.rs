@@ -12,6 +12,7 @@ use super::ObserverSettings;
 use super::leadership::{Leadership, shortened};
 use super::leases::LeaseWatch;
 use super::source::Source;
+use super::votes::VoteReader;
 use crate::definitions::signal::lease::LeaseSet;
 use crate::definitions::signal::{Following, Page, PageRule, entries};
 use anyhow::Result;
@@ -45,6 +46,7 @@ pub(super) struct Sampler {
     has_followed: bool,
     /// What the last page knows, or `None` if it was unsettled.
     following: Option<Following>,
+    votes: Option<VoteReader>,
 }
 
 impl Sampler {
@@ -78,6 +80,7 @@ impl Sampler {
             descriptions: Some(Vec::new()),
             has_followed: false,
             following: None,
+            votes: VoteReader::new(observe, settings)?,
         }))
     }
 
@@ -132,6 +135,9 @@ impl Sampler {
 
     async fn reading(&mut self, leadership: &Leadership) -> Result<Led, String> {
         let page = self.source.fetch().await?;
+        if let Some(vote) = self.votes.as_mut().and_then(|votes| votes.read_page(&page.body)) {
+            leadership.report(vote);
+        }
         let entries = self.entries(&page)?;
         let held = self.lease.as_mut().map(|lease| lease.read(&entries, leadership));
         let held = held.transpose()?;
