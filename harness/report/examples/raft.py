@@ -78,19 +78,28 @@ def has_quorum() -> bool:
     return 1 + len(recent) >= MAJORITY
 
 
+def must_adopt(term: int) -> bool:
+    return term > state.term
+
+
+def may_vote_for(peer: str) -> bool:
+    return state.vote in (None, peer)
+
+
 def receive(peer: str, kind: str, term: int, sent: float) -> None:
     if kind.endswith("vote?") and has_live_leader():
         return
-    if term > state.term and not kind.startswith("pre-"):
+    if must_adopt(term) and not kind.startswith("pre-"):
         state.term, state.vote = term, None
         become("follower")
         store()
     if kind == "pre-vote?" and term > state.term:
         send([peer], "pre-vote", term, sent)
-    elif kind == "vote?" and term == state.term and state.vote in (None, peer):
+    elif kind == "vote?" and term == state.term and may_vote_for(peer):
         state.vote, state.heard_leader = peer, time.monotonic()
         become("follower")
         store()
+        print(f"voted for {peer} in term {term}", flush=True)
         send([peer], "vote", term, sent)
     elif kind == "heartbeat":
         if term == state.term:

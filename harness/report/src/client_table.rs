@@ -2,7 +2,7 @@
 use crate::Run;
 use crate::text::{format_count, format_duration, format_time, plural, truncate_text};
 use splitbrain_analysis::clients::{ClientFigures, ClientLog, FaultFigures, Gap};
-use splitbrain_core::{Nanos, name};
+use splitbrain_core::{Guarantee, Nanos, Verdict, name};
 
 pub const COLUMNS: [&str; 6] = ["fault", "at", "no write", "no read", "lost writes", "lost span"];
 const MAX_DESCRIPTION: usize = 44;
@@ -81,7 +81,13 @@ impl ClientTable {
             let members = name::format_list(figures.equal_members.iter().copied());
             notes.push(format!("{members} all accept writes, so only their data is judged."));
         }
-        notes.extend(figures.stale_reads.map(|reads| {
+        // An uncommitted value is no stale read, but a read of it breaks the order too.
+        let is_wrong =
+            |verdict: &Verdict| verdict.checker == Guarantee::Linearizable.name() && verdict.total_anomalies > 0;
+        let stale_reads = figures
+            .stale_reads
+            .filter(|reads| *reads > 0 || !run.verdicts.iter().any(is_wrong));
+        notes.extend(stale_reads.map(|reads| {
             let age = figures
                 .stale_read_age
                 .map(|age| format!(", up to {} old", format_duration(age)));

@@ -145,3 +145,14 @@ fn each_history_has_its_accepted_result() {
         RESULTS.len()
     );
 }
+
+#[test]
+fn a_read_of_an_old_value_is_drawn() {
+    let bench = Bench::new();
+    let mut check = bench.command("check");
+    let output = check.arg(format!("{FOLDER}/case.own-election.old-value{EXTENSION}"));
+    let out = String::from_utf8(output.output().unwrap().stdout).unwrap();
+    let places = [" the value A", " the value B", "returns the old value A"].map(|text| out.find(text));
+    assert!(places[0].is_some() && places.is_sorted(), "{out}");
+    assert!(!out.contains("0 stale reads"), "{out}");
+}

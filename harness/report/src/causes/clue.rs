@@ -25,6 +25,14 @@ pub(super) enum Harm {
     Minority,
     /// A member led in an epoch that had a leader.
     RepeatedEpoch,
+    /// After a restart, a member was in an epoch below one in which it had led.
+    FallenEpoch,
+    /// A member voted against an earlier vote of its own.
+    SecondVote,
+    /// A member led although too many had voted for others.
+    MissingVotes,
+    /// It answered reads during a cut, and no order explains the operations of that time.
+    WrongRead,
     /// A healthy leader was deposed.
     Disruption,
     /// It did not lead while nobody did.
@@ -166,6 +174,10 @@ pub(super) enum Sign {
     Returned,
     /// It claimed an epoch that it or its rival had claimed before.
     SameEpoch,
+    /// It has just returned, after it had missed two elections.
+    FellBehind,
+    /// Its rival has voted for it in an earlier epoch, in which it did not lead.
+    OldVote,
     /// Its process began shortly before the anomaly, or during it.
     Restarted,
     /// Its rival led first, and no fault has hit it since.

@@ -50,7 +50,7 @@ pub(super) struct Match<'a> {
     pub cause: &'static Cause,
     /// Position among the rules of the cause. The first one has the best evidence.
     rule: usize,
-    clue: Clue<'a>,
+    pub clue: Clue<'a>,
 }
 
 impl Rule {

@@ -16,12 +16,16 @@
 mod catalogue;
 mod clue;
 mod course;
+mod election;
 mod examples;
 mod excerpt;
 mod formats;
 mod grants;
+mod lanes;
 mod matching;
 mod members;
+mod message;
+mod old_value;
 mod overlaps;
 mod repetitions;
 mod requests;
@@ -45,7 +49,7 @@ use crate::Run;
 use crate::findings::{NumberedAnomaly, group_anomalies};
 use crate::keys::{history_of_key, key_of};
 use crate::timeline::Timeline;
-use clue::{Clue, Incident, Sign};
+use clue::{Clue, Harm, Incident, Sign};
 use course::{Course, SLACK};
 use matching::{Match, first_match};
 use splitbrain_analysis::fault_log::FaultLog;
@@ -122,9 +126,24 @@ impl Reading {
         let subject = subject.or(anomalies.clone().find(|anomaly| !is_about_lock(anomaly)));
         let sequence = subject.and_then(|anomaly| Sequence::of(course, anomaly));
         let mut causes = matching::conclude(&matches, has_unexplained_violation, &terms);
+        let election = anomalies
+            .clone()
+            .find_map(|anomaly| election::sequence(course, anomaly));
         for cause in causes.iter_mut().filter(|cause| cause.kind != CauseKind::Advice) {
-            cause.sequence.clone_from(&sequence);
+            let found = matches.iter().find(|found| found.cause.name == cause.name);
+            let own = match found.map(|found| found.clue.harm) {
+                Some(Harm::RepeatedEpoch | Harm::FallenEpoch | Harm::SecondVote | Harm::MissingVotes) => {
+                    election.clone()
+                }
+                Some(Harm::WrongRead) => anomalies
+                    .clone()
+                    .find_map(|anomaly| old_value::messages(course, anomaly))
+                    .map(Sequence::new),
+                _ => None,
+            };
+            cause.sequence = own.or(sequence.clone());
         }
+        let sequence = election.or(sequence);
         let timed: Vec<_> = anomalies
             .filter(|anomaly| anomaly.guarantee != Guarantee::OrderedEffects)
             .collect();
@@ -249,8 +268,14 @@ fn incidents<'a>(course: &Course<'a>, found: &NumberedAnomaly) -> Vec<Incident<'
             Some(incidents) => return incidents,
             None => turns::early(course, anomaly).map(|clue| vec![clue]),
         },
+        Recovery | Progress if members::elect(course) => {
+            Some([vacancies::incident(course, anomaly), members::laggards(course, anomaly)].concat())
+        }
         Recovery | Progress | Standbys => Some(vacancies::incident(course, anomaly)),
+        Linearizable if members::elect(course) => Some(members::reads(course, anomaly)),
         Convergence | Quorum | Stability | LeaderPerEpoch | ReignPerEpoch => members::incident(course, anomaly),
+        DurableEpochs if members::elect(course) => members::fallen_epoch(anomaly).map(|clue| vec![clue]),
+        Votes => members::of_votes(course, anomaly).map(|clue| vec![clue]),
         OrderedEffects => match writes::of_order(course, found) {
             None => return writes::of_rows(course, anomaly),
             clues => clues,

@@ -1,5 +1,6 @@
 //! A sequence diagram of the few requests that have led to an anomaly, as text and as a picture.
 use super::course::{Course, SLACK, Times};
+use super::message::{MAX_MESSAGES, MAX_TEXT, Message, note};
 use super::requests::{predecessor, race_before};
 use crate::text::truncate_text;
 use maud::{Markup, html};
@@ -11,39 +12,12 @@ use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos};
 use std::ops::RangeInclusive;
 
-const MAX_MESSAGES: usize = 12;
 const MAX_REPLICAS: usize = 3;
-/// Maximum number of characters of a text. A stored scorecard can contain any.
-const MAX_TEXT: usize = 36;
 
 /// What replicas have sent and done, in order of time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Sequence(Vec<Message>);
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-struct Message {
-    seconds: f64,
-    host: String,
-    /// The step, or what the host has done.
-    text: String,
-    /// What became of a request. It is empty for other events.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    answer: String,
-    /// Whether a fault has caught the request.
-    #[serde(rename = "disturbed", skip_serializing_if = "std::ops::Not::not")]
-    is_disturbed: bool,
-}
-
-fn note(time: Nanos, host: Name, text: impl Into<String>) -> Message {
-    Message {
-        seconds: time.as_secs_f64(),
-        host: host.to_string(),
-        text: text.into(),
-        ..Message::default()
-    }
-}
+pub struct Sequence(pub(super) Vec<Message>);
 
 fn request(host: Name, step: &StepEvent) -> Message {
     let answer = match (step.outcome, step.reads) {
@@ -193,8 +167,18 @@ struct Row<'a> {
 }
 
 impl Sequence {
+    pub(super) fn new(mut messages: Vec<Message>) -> Sequence {
+        for message in &mut messages {
+            message.seconds = (message.seconds * 100.0).round() / 100.0;
+        }
+        Sequence(messages)
+    }
+
     /// Returns `None` if no request is known to matter.
     pub(super) fn of(course: &Course, anomaly: &Anomaly) -> Option<Sequence> {
+        if let Some(reads) = super::old_value::messages(course, anomaly) {
+            return Some(Sequence::new(reads));
+        }
         let mut messages = disturbances(course, anomaly);
         let first = messages
             .iter()
@@ -241,7 +225,8 @@ impl Sequence {
             messages.extend([attempt.read, attempt.change].map(|step| request(attempt.host, step)));
         }
         for (host, time, text) in wins {
-            if !has_race {
+            // Members ask no server for their role.
+            if !has_race && !super::members::elect(course) {
                 messages.extend(requests_before(course, host, time));
                 if first.is_none() {
                     messages.extend(releases(course, anomaly, host, time));
@@ -252,13 +237,11 @@ impl Sequence {
         messages.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
         messages.dedup();
         messages.truncate(MAX_MESSAGES);
-        messages
-            .iter_mut()
-            .for_each(|message| message.seconds = (message.seconds * 100.0).round() / 100.0);
-        messages
-            .iter()
-            .any(|message| !message.answer.is_empty())
-            .then_some(Sequence(messages))
+        Some(Sequence::new(messages)).filter(|sequence| !sequence.has_no_request())
+    }
+
+    fn has_no_request(&self) -> bool {
+        self.0.iter().all(|message| message.answer.is_empty())
     }
 
     /// Returns the replicas. The servers are drawn after the first one.
@@ -287,6 +270,9 @@ impl Sequence {
 
     /// Draws the first replica on the left of the servers, and the others on the right.
     pub(crate) fn to_text(&self) -> String {
+        if self.has_no_request() {
+            return super::lanes::to_text(&self.0);
+        }
         let name = |message: &Message| truncate_text(&message.host, MAX_TEXT);
         let rows: Vec<_> = self
             .rows()
@@ -339,6 +325,9 @@ impl Sequence {
     pub(crate) fn to_html(&self) -> Markup {
         const ROW: usize = 30;
         const SERVER: usize = 340;
+        if self.has_no_request() {
+            return super::lanes::to_html(&self.0);
+        }
         let replicas = self.replicas();
         let lanes = [70, 610, 680];
         // A long name must fit between its replica and the server.
