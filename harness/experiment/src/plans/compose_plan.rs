@@ -16,6 +16,8 @@ use std::path::{Path, PathBuf};
 
 /// Plan that belongs to the compose file in the same folder.
 const PLAN_BESIDE: &str = "splitbrain.toml";
+/// Two replicas may elect with a third host that has another program.
+const MIN_MEMBERS: usize = 3;
 const POD_LOG_DELAY: Nanos = Nanos::secs(2);
 /// Folders of the store that do not hold the runs of a plan.
 const STORE_FOLDERS: [&str; 5] = ["corpus", "init", MATRIX_FOLDER, SEARCHES_FOLDER, SWEEPS_FOLDER];
@@ -80,7 +82,15 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
     for replica in &replicas {
         *services.entry(replica.service.as_str()).or_insert(0) += 1;
     }
-    let candidates = candidate_services(plan, &services)?;
+    if plan.deploy.quorum.is_some()
+        && !plan.deploy.has_candidates()
+        && compose.candidates.is_none()
+        && let Some(members) = members_beside_others(&replicas)
+    {
+        compose.candidates = Some(members);
+        plan.deploy.candidate = plan.deploy.server.take().unwrap_or_default();
+    }
+    let candidates = candidate_services(plan, &compose, &services)?;
     compose.containers.clear();
     compose.restarting.clear();
     if plan.name == splitbrain_core::deploy::SYSTEM_NAME
@@ -171,12 +181,24 @@ struct Replica {
     hostname: Option<String>,
     has_restart_policy: bool,
     grace: Option<Nanos>,
+    /// Equal for the replicas of one program. It is empty for a running container.
+    program: String,
+}
+
+/// Returns the services of the members, if each other service is the only one with its program. These elect nothing.
+fn members_beside_others(replicas: &[Replica]) -> Option<String> {
+    let is_replicated = |own: &&Replica| replicas.iter().filter(|other| other.program == own.program).count() > 1;
+    let members: Vec<_> = replicas.iter().filter(is_replicated).collect();
+    let has_one_program = members.iter().all(|member| member.program == members[0].program);
+    let mut services: Vec<_> = members.iter().map(|member| member.service.as_str()).collect();
+    services.dedup();
+    (has_one_program && (MIN_MEMBERS..replicas.len()).contains(&members.len())).then(|| services.join(","))
 }
 
 /// Returns the services of the candidates. The list is empty if the servers elect among themselves.
-fn candidate_services(plan: &Plan, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
+fn candidate_services(plan: &Plan, compose: &Compose, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
     let known: Vec<_> = services.keys().copied().collect();
-    let Some(named) = &plan.compose.candidates else {
+    let Some(named) = &compose.candidates else {
         let replicated = services
             .iter()
             .filter(|(_, count)| **count > 1 && plan.deploy.has_candidates());
@@ -286,6 +308,24 @@ mod tests {
     fn a_project_gives_a_valid_name_that_no_command_uses() {
         let names = ["my_shop", "3scale", "matrix", &"x".repeat(50)].map(plan_name);
         assert_eq!(names, ["my-shop", "project-3scale", "project-matrix", &"x".repeat(40)]);
+    }
+
+    #[test]
+    fn only_a_program_that_runs_once_beside_three_members_is_no_member() {
+        let members = |programs: &str| {
+            let replica = |(number, program): (u64, char)| Replica {
+                service: format!("{program}{number}"),
+                number,
+                container: None,
+                hostname: None,
+                has_restart_policy: false,
+                grace: None,
+                program: program.into(),
+            };
+            members_beside_others(&(1..).zip(programs.chars()).map(replica).collect::<Vec<_>>())
+        };
+        assert_eq!(members("dnnnp").unwrap(), "n2,n3,n4");
+        assert_eq!(["nnn", "nna", "nnndd", "abc"].map(members), [None, None, None, None]);
     }
 
     #[test]

@@ -140,6 +140,17 @@ impl Project {
         (image.to_string(), start.concat())
     }
 
+    /// Returns a text that the services of one program share, whatever their versions and arguments.
+    pub fn kind_of_program(&self, service: &str) -> String {
+        let service = self.service(service);
+        let image = service.get("build").map_or(text(&service["image"]), |_| "");
+        let repository = image.rsplit('/').next().and_then(|name| name.split([':', '@']).next());
+        let mut words = items(&service["entrypoint"]).chain(items(&service["command"]));
+        let first = words.next().map(text).filter(|word| !word.starts_with('-'));
+        let file = first.and_then(|path| path.rsplit('/').next());
+        format!("{} {}", repository.unwrap_or_default(), file.unwrap_or_default())
+    }
+
     /// Returns `true` if the engine restarts the containers of `service` after a failure.
     pub fn has_restart_policy(&self, service: &str) -> bool {
         !["", "no", "none"].contains(&self.restart_policy(service))

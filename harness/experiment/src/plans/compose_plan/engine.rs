@@ -50,6 +50,7 @@ fn running_replicas(selector: &str) -> anyhow::Result<Vec<Replica>> {
             container: Some(found.name),
             hostname: Some(found.hostname),
             has_restart_policy: false,
+            program: String::new(),
         })
     };
     running_containers(selector)?.into_iter().map(replica).collect()
@@ -64,6 +65,7 @@ fn pod_replicas(plan: &Plan) -> anyhow::Result<Vec<Replica>> {
         container: Some(name),
         hostname: None,
         has_restart_policy: false,
+        program: String::new(),
     };
     Ok((1..).zip(running_pods(&plan.kubernetes)?).map(replica).collect())
 }
@@ -88,6 +90,7 @@ fn written_replicas(settings: &mut Compose) -> anyhow::Result<(String, Vec<Repli
             hostname: project.hostname(service),
             has_restart_policy: project.has_restart_policy(service),
             grace: Some(project.grace(service)),
+            program: project.kind_of_program(service),
         }));
     }
     Ok((project.name().to_string(), replicas))
