@@ -235,6 +235,10 @@ impl<'a> Observer<'a> {
                 });
             }
             Body::Applied { host, index, .. } => return self.update(&[*host], |state| state.applied = *index),
+            // The answers of a follower of the user's program need not have its epoch.
+            Body::Voted { host, epoch, .. } if self.header.plan.deploy.quorum.is_some() => {
+                self.update(&[*host], |state| state.epoch = epoch.0);
+            }
             body if body.is_operation() => return,
             Body::Phase {
                 phase: RunPhase::Faults,

@@ -28,11 +28,12 @@ fn plan_from_init(bench: &Bench, name: &str) -> String {
 #[test]
 #[ignore = "nightly: slow"]
 fn each_mistake_of_members_gets_its_cause() {
-    let causes = "no-rejoin resumes-leadership minority-elects term-not-stored no-quorum-check no-pre-vote";
+    let causes = "no-rejoin resumes-leadership minority-elects term-not-stored no-quorum-check no-pre-vote \
+                  votes-twice lagging-member-blocks";
     let arguments = [env!("CARGO_BIN_EXE_splitbrain"), "--rows"].into_iter();
     let arguments: Vec<_> = arguments.chain(causes.split(' ')).collect();
     let out = sh(&format!("{EXAMPLES}/check.py"), &arguments);
-    assert!(out.contains("6 passed, 0 failed"), "{out}");
+    assert!(out.contains("8 passed, 0 failed"), "{out}");
 }
 
 #[test]
@@ -106,14 +107,54 @@ fn no_takeover_is_due_while_the_link_of_the_only_majority_is_held() {
 #[test]
 fn each_fate_catches_a_message_between_the_standbys() {
     let bench = example("raft", "");
+    let scenario = include_str!("../../../search/scenarios/message-goes-astray.toml");
+    let first = scenario.replace("message *", "message 1").replace("rounds = 3", "");
+    fs::create_dir(bench.dir.path().join("own")).unwrap();
+    fs::write(bench.dir.path().join("own/first.toml"), first).unwrap();
+    bench
+        .run("run plan.toml --speed auto --seed 1 --scenarios own --scenario first")
+        .exits(0);
+    let events = serde_json::to_string(&bench.history("candidate").events).unwrap();
     for fate in ["overtaken", "held", "lost"] {
-        let mut run = bench.command("run plan.toml --speed auto --seed 1 --scenario");
-        let trial = format!("steps/takeover/message-is-{fate}/message 1 of link 1");
-        crate::common::Ran::of(run.arg(trial).output().unwrap()).exits(0);
-        let events = serde_json::to_string(&bench.history("candidate").events).unwrap();
         assert!(
             events.contains("a datagram ") && events.contains(&format!(" was {fate}")),
             "{fate}"
         );
     }
+}
+
+/// A member that reads its term at its start, but not its vote. It has no pre-vote, and votes directly after a start.
+const FORGETS_VOTE: &str = "
+def load() -> None:
+    if os.path.exists('state'):
+        with open('state') as file:
+            state.term, _, _ = json.load(file)
+
+def has_live_leader() -> bool:
+    return False
+
+def campaign() -> None:
+    ask_for_votes()
+";
+
+#[test]
+fn a_forgotten_vote_is_found_repeated_and_drawn() {
+    let bench = example("raft", FORGETS_VOTE);
+    let out = bench
+        .run("test plan.toml --scenario voter-restarts --seed 1")
+        .exits(1)
+        .out;
+    for expected in ["term-not-stored", "| votes for s", "| dies"] {
+        assert!(out.contains(expected), "{expected}: {out}");
+    }
+    let card = fs::read_to_string(bench.dir.path().join("store/searches/latest/search.json")).unwrap();
+    assert!(card.contains("on a fresh cluster"), "{out}");
+}
+
+#[test]
+fn a_correct_election_survives_the_adversary() {
+    let rows = "voter-restarts,two-campaign-in-one-term,member-falls-behind";
+    example("raft", "")
+        .run(&format!("test plan.toml --scenario {rows} --seed 1"))
+        .exits(0);
 }

@@ -14,6 +14,7 @@ use serde::Deserialize;
 use splitbrain_core::FaultKind;
 use splitbrain_core::calendar::TimeChange;
 use std::collections::BTreeMap;
+use std::num::NonZeroU8;
 use times::Range;
 
 macro_rules! embedded {
@@ -82,6 +83,14 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "all-restart-leader-second",
     "all-restart-leader-last",
     "member-returns-empty",
+    "two-campaign-in-one-term",
+    "voter-restarts",
+    "votes-arrive-late",
+    "voter-wakes-late",
+    "member-falls-behind",
+    "message-goes-astray",
+    "leader-disk-hangs",
+    "leader-disk-is-full",
     "watch-lags",
     "write-arrives-late",
     "answer-is-lost",
@@ -132,6 +141,8 @@ pub struct Scenario {
     pub ends_early: bool,
     /// Replaces the script by trials of the steps of the program. A scorecard with all scenarios has this many.
     pub trials: Option<usize>,
+    /// How often one cluster goes through the script. Each round draws its own times.
+    pub rounds: Option<NonZeroU8>,
     #[serde(default)]
     needs_servers: bool,
     /// Whether the faults are meant for a server that holds the locks.
@@ -174,6 +185,8 @@ enum Shape {
     Controllers,
     /// The replicas elect among themselves.
     Members,
+    /// They do so with a majority.
+    Voters,
 }
 
 impl Scenario {

@@ -11,7 +11,7 @@ use splitbrain_core::sources::{Cadence, Sources};
 use splitbrain_core::turns::DONE_LINE;
 use splitbrain_core::witness::LockServer;
 use splitbrain_core::writes::WriteFault;
-use splitbrain_core::{FaultKind, Guarantee, Header, HostRole, HostSpec, Name, Nanos};
+use splitbrain_core::{FaultKind, Guarantee, Header, HostRole, HostSpec, Name, Nanos, Promise};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use toml::{Table, Value};
@@ -27,6 +27,9 @@ const EACH_PROCESS: &str = "process:*@leader";
 const JOB: &str = "job";
 /// Value of the key `when` for the moment at which all replicas have got through their starts.
 const STARTED: &str = "started";
+/// Start of a value of the key `step` for one of the [`FIRST_MESSAGES`] of a link.
+const ANY_MESSAGE: &str = "message *";
+const FIRST_MESSAGES: u32 = 8;
 /// Value of the key `clocks` for the clocks with which the servers measure leases.
 const LEASE_CLOCKS: &str = "of-leases";
 /// Servers that keep times of the wall clock. Others may use the monotonic clock, which only a restart can set back.
@@ -122,6 +125,12 @@ impl Stage {
         let server = deploy.witness.as_ref().and_then(|keys| keys.server);
         let can_revoke =
             server.is_some_and(|server| server != LockServer::ZooKeeper) && plan.obstacle_to_revoking().is_none();
+        // Built-in servers are voters if they promise to store their terms.
+        let stores_terms = |promise: &Promise| promise.guarantee == Guarantee::DurableEpochs;
+        let has_voters = match plan.has_members() {
+            true => deploy.quorum != Some(false),
+            false => !has_clients && header.promises.iter().any(stores_terms),
+        };
         let shapes = [
             (Shape::Jobs, sources.job.and(sources.start()).is_some()),
             (Shape::Starts, sources.cadence == Cadence::Once),
@@ -130,6 +139,7 @@ impl Stage {
             (Shape::Keys, sources.has_keys || sources.holders > 1),
             (Shape::Controllers, deploy.first_server("kubernetes").is_some()),
             (Shape::Members, plan.has_members()),
+            (Shape::Voters, has_voters && candidates.len() >= 3),
             (Shape::Clients, deploy.has_clients()),
             (Shape::Writes, !deploy.write_patterns().is_empty()),
         ];
@@ -205,6 +215,7 @@ impl Stage {
                 Shape::Periods,
                 Shape::Controllers,
                 Shape::Members,
+                Shape::Voters,
             ],
             job_line: Some("job".into()),
             started_line: None,
@@ -308,6 +319,7 @@ impl Scenario {
         let acts_in_start = self.only_for == Some(Shape::Starts) || self.is_fault_free() || self.has_steps();
         self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape))
             || (self.has_steps() && !stage.is_observed)
+            || (self.trials.is_some() && stage.shapes.contains(&Shape::Members))
             || (stage.shapes.contains(&Shape::Members) && stage.roles.is_empty() && self.is_about_servers())
             || (stage.shapes.contains(&Shape::Starts) && !acts_in_start)
     }
@@ -337,6 +349,7 @@ impl Scenario {
                 Shape::Periods => "the key period in [deploy]",
                 Shape::Controllers => "the servers kubernetes",
                 Shape::Members => "members that elect among themselves",
+                Shape::Voters => "members that elect with a majority",
                 Shape::Keys => "keys or several holders",
                 Shape::Clients => "the table [deploy.client]",
                 Shape::Writes => "the key writes in the table observe",
@@ -351,6 +364,8 @@ impl Scenario {
             return Err(ScenarioError::Needs(
                 "leaders or steady jobs, because a hold cannot be skipped",
             ));
+        } else if self.trials.is_some() && stage.shapes.contains(&Shape::Members) {
+            return Err(ScenarioError::Needs("a lock server; members have message-goes-astray"));
         } else if self.trials.is_some() {
             return Ok(Vec::new());
         }
@@ -442,18 +457,34 @@ impl Case {
                 .any(|program| SERVERS_WITHOUT_HTTP.contains(&program.as_str()))
     }
 
+    /// The failure timeout only bounds the timers of an election, so rounds try times of very different lengths.
+    fn times(&self, stage: &Stage, rng: Option<&mut Rng>) -> Result<Times<'_>, ScenarioError> {
+        Times::new(stage.units(), &self.scenario.times, rng, self.scenario.rounds.is_some())
+    }
+
+    /// Returns the scripts that the row of this case runs one after the other.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Case::usual_script`].
+    pub fn rounds(&self, stage: &Stage, rng: &mut Rng) -> Result<Vec<Vec<ScheduledFault>>, ScenarioError> {
+        match self.scenario.rounds {
+            None => Ok(vec![self.usual_script(stage, rng)?]),
+            Some(rounds) => (0..rounds.get()).map(|_| self.varied_script(stage, rng)).collect(),
+        }
+    }
+
     /// Returns the faults with their usual times, in episodes. `rng` draws only the wait before the first fault.
     ///
     /// # Errors
     /// Returns an error if the file is invalid, or if `stage` lacks a role of this case.
     pub fn usual_script(&self, stage: &Stage, rng: &mut Rng) -> Result<Vec<ScheduledFault>, ScenarioError> {
-        let times = Times::new(stage.units(), &self.scenario.times, None)?;
+        let times = self.times(stage, None)?;
         self.script(stage, &times, rng)
     }
 
     /// Returns the duration of a scenario without a script.
     pub fn time_without_faults(&self, stage: &Stage) -> Result<Option<Nanos>, ScenarioError> {
-        let times = Times::new(stage.units(), &self.scenario.times, None)?;
+        let times = self.times(stage, None)?;
         self.scenario
             .lasting
             .as_ref()
@@ -463,7 +494,7 @@ impl Case {
 
     /// Returns the time from the first fault to the tick, if the scenario states it.
     pub fn time_to_tick(&self, stage: &Stage) -> Result<Option<Nanos>, ScenarioError> {
-        let times = Times::new(stage.units(), &self.scenario.times, None)?;
+        let times = self.times(stage, None)?;
         self.scenario.tick.as_ref().map(|time| times.evaluate(time)).transpose()
     }
 
@@ -472,7 +503,7 @@ impl Case {
     /// # Errors
     /// Returns the errors of [`Case::usual_script`].
     pub fn varied_script(&self, stage: &Stage, rng: &mut Rng) -> Result<Vec<ScheduledFault>, ScenarioError> {
-        let times = Times::new(stage.units(), &self.scenario.times, Some(rng))?;
+        let times = self.times(stage, Some(rng))?;
         self.script(stage, &times, rng)
     }
 
@@ -490,6 +521,9 @@ impl Case {
                 .and_then(ScheduledFault::from_json)
                 .map_err(invalid)?;
             fault.at += wait;
+            if let Some(rest) = fault.step.as_ref().and_then(|step| step.strip_prefix(ANY_MESSAGE)) {
+                fault.step = Some(format!("message {}{rest}", rng.random_range(1..=FIRST_MESSAGES)));
+            }
             if fault.fault == FaultKind::Terminate {
                 fault.grace = fault.grace.or(stage.grace);
             }

@@ -38,11 +38,13 @@ pub struct Range {
 pub struct Times<'a>(BTreeMap<&'a str, Nanos>);
 
 impl<'a> Times<'a> {
-    /// Gives each range its usual value, or a value that `rng` draws.
+    /// Gives each range its usual value, or a value that `rng` draws. With `by_magnitude`, each order of magnitude is
+    /// equally likely.
     pub fn new(
         units: BTreeMap<&'a str, Nanos>,
         ranges: &'a BTreeMap<String, Range>,
         mut rng: Option<&mut Rng>,
+        by_magnitude: bool,
     ) -> Result<Times<'a>, ScenarioError> {
         let system = Times(units);
         let mut times = system.0.clone();
@@ -50,9 +52,11 @@ impl<'a> Times<'a> {
             let end = |end: &Option<String>| system.evaluate(end.as_ref().unwrap_or(usual));
             let least = end(least)?.0;
             let most = end(most)?.0;
-            let drawn = rng
-                .as_mut()
-                .map(|rng| rng.random_range(least.min(most)..=least.max(most)));
+            let (least, most) = (least.min(most), least.max(most));
+            let drawn = rng.as_mut().map(|rng| match by_magnitude && least > 0 {
+                true => (least as f64 * (most as f64 / least as f64).powf(rng.random())) as u64,
+                false => rng.random_range(least..=most),
+            });
             times.insert(name, drawn.map_or(system.evaluate(usual)?, Nanos));
         }
         Ok(Times(times))

@@ -4,19 +4,13 @@
 use super::Scenario;
 use splitbrain_analysis::steps::{Learned, Seen, Situation};
 use splitbrain_core::FaultKind;
-use splitbrain_core::messages::{MessageFate, MessageStep};
 use splitbrain_core::steps::{Disturbance, StepFault};
-use std::num::NonZeroU32;
 use toml::{Table, Value, toml};
 
 /// Name of the scenario that stands for all trials.
 pub const STEPS: &str = "steps";
 /// Follows the disturbance in the name of a long hold.
 const LONG: &str = "-long";
-/// Precedes the fate in the name of a trial between members.
-const MESSAGE: &str = "message-is-";
-/// Number of the first messages of each link that get trials.
-const MESSAGES: u32 = 8;
 
 /// A trial that stops a worker inside its lock.
 struct InLock {
@@ -64,25 +58,8 @@ impl Trial {
         Trial { situation, fault }
     }
 
-    fn of_message(step: MessageStep, fate: MessageFate) -> Trial {
-        let fault = StepFault {
-            disturbance: match fate {
-                MessageFate::Lost => Disturbance::NoAnswer,
-                MessageFate::Held | MessageFate::Overtaken => Disturbance::LateRequest,
-            },
-            step: step.to_string(),
-            long: fate == MessageFate::Held,
-            then: None,
-        };
-        let situation = Situation::Takeover;
-        Trial { situation, fault }
-    }
-
     /// Returns the disturbance, and whether its hold is long, as one word.
     pub fn action(&self) -> String {
-        if let Some((_, fate)) = self.fault.message() {
-            return format!("{MESSAGE}{}", fate.name());
-        }
         match self.in_lock() {
             Some(trial) => trial.name.into(),
             None => format!(
@@ -112,10 +89,6 @@ impl Trial {
         let [STEPS, situation, action, step] = name.trim().splitn(4, '/').collect::<Vec<_>>()[..] else {
             return None;
         };
-        if let Some(fate) = action.strip_prefix(MESSAGE) {
-            let trial = Trial::of_message(MessageStep::parse(step)?, fate.parse().ok()?);
-            return (trial.situation.name() == situation).then_some(trial);
-        }
         let then = IN_LOCK
             .iter()
             .find(|trial| trial.name == action)
@@ -163,7 +136,6 @@ impl Trial {
             Situation::Start | Situation::FirstStart => ("candidates", "at its start"),
         };
         let lasting = match (self.situation, long) {
-            _ if self.fault.message().is_some() => "2T + 1s",
             (_, true) => "N + 2T",
             (Situation::Job, _) if disturbance.is_hold() && then.is_none() => "0.5T",
             // The request can be that of a standby that waits for the lease to end.
@@ -177,13 +149,7 @@ impl Trial {
             Disturbance::NoAnswer => "gets no answer to",
         };
         let what = self.in_lock().map_or(what, |trial| trial.what);
-        let incident = match self.fault.message() {
-            Some((_, fate)) => format!(
-                "The leader is killed, and {step} between the standbys is {}.",
-                fate.name()
-            ),
-            None => format!("A replica {what} {step} {when}."),
-        };
+        let incident = format!("A replica {what} {step} {when}.");
         let fault = disturbance.name();
         let mut own = toml! { fault = fault step = step long = long target = target lasting = lasting };
         own.extend(then.map(|kind| ("then".into(), kind.name().into())));
@@ -273,17 +239,6 @@ fn rank(seen: &Seen, situation: Situation, disturbance: Disturbance, long: bool)
     let is_apart = situation != Holding && !usually(seen.surrounds);
     let is_private = situation == Job && seen.hosts.len() == 1;
     Some(own + 2 * u32::from(is_apart) + u32::from(is_private) + 8 * u32::from(situation == Start))
-}
-
-/// Returns the trials between this number of members: the first messages of each pair after the loss of the leader.
-pub fn trials_of_members(members: usize) -> Vec<Trial> {
-    let standbys = members.saturating_sub(1) as u32;
-    let counted = |last: u32| (1..=last).filter_map(NonZeroU32::new);
-    let links = counted(standbys * standbys.saturating_sub(1) / 2);
-    let steps = counted(MESSAGES).flat_map(|number| links.clone().map(move |link| MessageStep { number, link }));
-    steps
-        .flat_map(|step| MessageFate::ALL.map(|fate| Trial::of_message(step, fate)))
-        .collect()
 }
 
 /// Returns all trials of these steps. Those that touch the lock are first, and among them the most promising one.
@@ -376,14 +331,6 @@ mod tests {
             all,
             ["answer-is-late", "step-is-unanswered"].map(|how| format!("steps/job/{how}/GET done"))
         );
-    }
-
-    #[test]
-    fn each_pair_of_standbys_has_trials_that_their_names_give() {
-        assert_eq!([2, 3, 5].map(|members| trials_of_members(members).len()), [0, 24, 144]);
-        for trial in trials_of_members(4) {
-            assert_eq!(Trial::parse(&trial.name()), Some(trial));
-        }
     }
 
     #[test]

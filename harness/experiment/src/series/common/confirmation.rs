@@ -5,7 +5,7 @@
 //! only if a fresh cluster shows it too.
 use crate::error::Error;
 use crate::series::executor::{FinishedRun, FreshRuns, headlines};
-use splitbrain_core::{Plan, Validity};
+use splitbrain_core::{Plan, Severity, Validity};
 use splitbrain_search::statistics::ReproductionRate;
 use splitbrain_search::{Finding, FindingKind, plan_of_episode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +27,8 @@ pub struct Confirmed {
     pub is_needed: bool,
     /// What the run proves about each row that has begun on its cluster.
     pub parts: Vec<Option<FinishedRun>>,
+    /// The plan of `run`, if this run has replaced a longer one.
+    pub shorter_plan: Option<Plan>,
 }
 
 impl From<FinishedRun> for Confirmed {
@@ -38,6 +40,7 @@ impl From<FinishedRun> for Confirmed {
             doubts: Vec::new(),
             is_needed: false,
             parts: Vec::new(),
+            shorter_plan: None,
         }
     }
 }
@@ -87,6 +90,8 @@ pub struct Confirmer {
     known: Mutex<BTreeSet<FindingKind>>,
     /// The doubtful violations of rows that a fresh cluster has shown again, each with the causes of its run.
     repeated: Mutex<BTreeSet<(FindingKind, Vec<String>)>>,
+    /// The violations of all rows so far, in the same form.
+    of_rows: Mutex<BTreeSet<(FindingKind, Vec<String>)>>,
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -108,6 +113,14 @@ impl Confirmer {
         let hits = confirmed.rates.iter().filter(|(_, rate)| rate.hits > 0);
         lock(&self.repeated).extend(hits.map(|(kind, _)| (kind.clone(), causes.clone())));
         Ok(confirmed)
+    }
+
+    /// Returns the first violation of the run of a row, unless an earlier row had it with the same causes.
+    pub fn new_violation(&self, run: &FinishedRun) -> Option<Finding> {
+        let mut findings = run.observation.findings.iter();
+        let own = findings.find(|finding| run.consequences.cause_of(&finding.kind).is_none())?;
+        let is_new = lock(&self.of_rows).insert((own.kind.clone(), headlines(&run.reading)));
+        (is_new && own.kind.severity == Severity::Violation).then(|| own.clone())
     }
 
     /// Repeats the episodes of the new findings of a run.

@@ -10,6 +10,7 @@ pub mod options;
 pub mod pool;
 pub mod preparation;
 pub mod repeats;
+mod rounds;
 pub mod scenarios;
 pub mod session;
 pub mod summary;

@@ -62,6 +62,8 @@ pub enum Purpose {
         scenario: String,
         /// Whether its first finding is reported before the run ends.
         has_previews: bool,
+        /// Whether the scenario has the key `rounds`.
+        has_rounds: bool,
     },
     /// These rows share the cluster of the run.
     Group(Vec<Member>),
@@ -262,7 +264,16 @@ pub fn run_on_hosts(
             .find(is_repeated)
             .inspect(|finding| announce(finding));
         Ok(Some(match purpose {
-            Purpose::Row { .. } => confirmer.confirm_row(plan, run, fresh)?,
+            Purpose::Row { has_rounds, .. } => {
+                let confirmed = confirmer.confirm_row(plan, run, fresh)?;
+                match confirmer.new_violation(&confirmed.run) {
+                    Some(finding) if *has_rounds => {
+                        announce(&finding);
+                        super::rounds::shorten(runs.harness, plan, confirmed, &finding, fresh)
+                    }
+                    _ => confirmed,
+                }
+            }
             Purpose::Exploration(_) => confirmer.confirm(plan, run.into(), fresh)?,
             // The row with the finding runs again instead.
             Purpose::Group(members) => {

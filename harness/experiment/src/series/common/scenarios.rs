@@ -161,11 +161,12 @@ impl Setting {
         let mut fault_free = Nanos::ZERO;
         let mut early = Vec::new();
         for case in cases {
-            let faults = case.usual_script(&self.stage, &mut rng).map_err(invalid)?;
-            let first = append(&mut script, vec![faults], &mut rng);
-            let last = script.last().and_then(|fault| fault.episode).map_or(0, u32::from);
-            if case.scenario.ends_early {
-                early.extend(first..=last);
+            for faults in case.rounds(&self.stage, &mut rng).map_err(invalid)? {
+                let first = append(&mut script, vec![faults], &mut rng);
+                let last = script.last().and_then(|fault| fault.episode).map_or(0, u32::from);
+                if case.scenario.ends_early {
+                    early.extend(first..=last);
+                }
             }
             fault_free += case
                 .time_without_faults(&self.stage)

@@ -101,6 +101,8 @@ impl<'a> Scoring<'a> {
         mut confirmed: Confirmed,
     ) -> Result<bool, Error> {
         confirmed.ignore_idle_kinds(true);
+        let shorter = confirmed.shorter_plan.take();
+        let plan = shorter.as_ref().unwrap_or(plan);
         let needs_folder = self.card.record(index, plan, &confirmed.run, &pool.hosts.setting);
         confirmed.is_needed = needs_folder;
         let mut kinds = confirmed.run.observation.findings.iter().map(|finding| &finding.kind);
@@ -155,6 +157,10 @@ impl Supplier for Scoring<'_> {
                 index,
                 scenario: self.card.scenario(index).into(),
                 has_previews: self.first_rows.contains(&index),
+                has_rounds: self.card.entries[index]
+                    .case
+                    .iter()
+                    .any(|case| case.scenario.rounds.is_some()),
             },
             _ => Purpose::Group(members),
         };

@@ -68,10 +68,11 @@ fn can_repair(fault: &ScheduledFault) -> bool {
 
 impl Sharing {
     /// An excuse changes the promises of the whole run, and the retry of a write can come long after its episode. An
-    /// attached cluster has no start, and each tick of a schedule needs a long jump anyway.
+    /// attached cluster has no start, and each tick of a schedule needs a long jump anyway. Rounds fill a cluster.
     pub fn of(case: Option<&Case>, plan: &Plan) -> Sharing {
         let is_plain = case.is_some_and(|case| {
             !case.needs_own_run
+                && case.scenario.rounds.is_none()
                 && !case.scenario.is_fault_free()
                 && case.scenario.excuse.is_none()
                 && !WriteFault::ALL.iter().any(|fault| case.scenario.injects(*fault))

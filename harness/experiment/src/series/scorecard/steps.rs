@@ -13,7 +13,7 @@ use splitbrain_analysis::steps::Learned;
 use splitbrain_core::FaultKind;
 use splitbrain_core::sources::Sources;
 use splitbrain_report::scorecard::{Row, RowResult, Scorecard, StepGrid, StepTrial};
-use splitbrain_search::scenario::trials::{STEPS, Trial, trials, trials_of_members};
+use splitbrain_search::scenario::trials::{STEPS, Trial, trials};
 use std::collections::BTreeSet;
 
 /// The rows whose runs show the start, a fault-free time, a crash and a deployment.
@@ -95,10 +95,7 @@ impl Card<'_> {
         };
         let mut entries = Vec::new();
         let mut skipped = Vec::new();
-        let all = match setting.header.plan.has_members() {
-            true => trials_of_members(setting.stage.candidates.len()),
-            false => trials(&steps.learned),
-        };
+        let all = trials(&steps.learned);
         let queued: Vec<_> = self.entries.iter().filter_map(|entry| entry.trial.as_ref()).collect();
         // These trials stand for the rows that crash, freeze and redeploy a worker.
         let budget = steps

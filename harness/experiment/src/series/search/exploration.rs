@@ -37,7 +37,7 @@ pub struct Exploration {
     product: Product,
     mechanisms: Mechanisms,
     cases: Vec<Case>,
-    /// Cases that have not had their turn in this round.
+    /// Cases that have not had their turn yet. A case has a turn for each of its rounds.
     unused: Vec<Case>,
     /// Rate for each level of load.
     rates: Vec<f64>,
@@ -100,7 +100,9 @@ impl Exploration {
             let count = this.rng.random_range(1..=2);
             let parts = (0..count).filter_map(|_| {
                 if this.unused.is_empty() {
-                    this.unused.clone_from(&this.cases);
+                    let turns = |case: &Case| case.scenario.rounds.map_or(1, |rounds| rounds.get().into());
+                    let copies = |case| std::iter::repeat_n(case, turns(case));
+                    this.unused = this.cases.iter().flat_map(copies).cloned().collect();
                     this.unused.shuffle(&mut this.rng);
                 }
                 let script = this.unused.pop()?.varied_script(&setting.stage, &mut this.rng).ok()?;
